@@ -102,10 +102,11 @@ import Testing
   @Test(arguments: queueTypes) func `a download that stalls is completed by its retry`(type: String) throws {
     let urls = "echo http://example.org/2026/report.pdf >urls"
     let preparation = [startProxy(framing: "length", stalls: true), urls]
+    let original = try commands(ofRecipeFor: "downloads")
+    let limit = "--speed-time 900"
+    try #require(original.joined().contains(limit), "without a limit to shorten, the download would hang")
     // Only the first attempt gets the short limit, so that a busy machine cannot fail the retry.
-    let recipe = try commands(ofRecipeFor: "downloads").map {
-      $0.replacing("--speed-time 900", with: "--speed-time $((WORKQ_ATTEMPT == 1 ? 1 : 900))")
-    }
+    let recipe = original.map { $0.replacing(limit, with: "--speed-time $((WORKQ_ATTEMPT == 1 ? 1 : 900))") }
     let file = try run(preparation + recipe + ["cat example.org/2026/report.pdf"], type: type)
     #expect(file == ["start", "end"])
   }
@@ -160,24 +161,29 @@ import Testing
 
   // MARK: Run tasks that take hours
 
-  /// Returns a command that writes a model whose weights are its epochs, and which stops the worker once, during an epoch of "cats".
+  /// A statement of the model that stops the worker, and returns when the worker has sent TERM.
+  private static let stopWorker = "await_term(lambda: os.kill(os.getppid(), signal.SIGTERM))"
+
+  /// Returns a command that writes a model whose weights are its epochs, and which runs `statement` once, during an epoch of "cats".
   ///
   /// The model appends each epoch that it runs to the file `NAME.epochs`.
-  private func writeModel(stoppingInEpoch stopEpoch: Int) -> String {
+  private func writeModel(stoppingInEpoch stopEpoch: Int, by statement: String = stopWorker) -> String {
     """
     cat >model.py <<'END'
-    import os, signal
+    import os, pathlib, signal
     epochs = []
+    def await_term(request_stop):
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+        request_stop()
+        signal.sigwait([signal.SIGTERM])
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+        signal.raise_signal(signal.SIGTERM)
     def train(name, epoch):
         epochs.append(str(epoch))
         with open(name + ".epochs", "a") as file: print(epoch, file=file)
         if (name, epoch) == ("cats", \(stopEpoch)) and not os.path.exists("stopped"):
             os.mkdir("stopped")
-            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
-            os.kill(os.getppid(), signal.SIGTERM)
-            signal.sigwait([signal.SIGTERM])
-            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
-            signal.raise_signal(signal.SIGTERM)
+            \(statement)
     def dump(): return " ".join(epochs) + "\\n"
     def load(weights): epochs[:] = weights.split()
     END
@@ -195,7 +201,7 @@ import Testing
   func `a stopped training continues with its weights, and leaves no checkpoint`(type: String) throws {
     let (recipe, worker) = try trainingCommands()
     let inspection = "cat cats.model dogs.model; find . -name '*.checkpoint'"
-    let commands = [writeModel(stoppingInEpoch: 1), recipe, "test -e cats.checkpoint", worker, inspection]
+    let commands = [writeModel(stoppingInEpoch: 1), recipe, "test -e cats.*.checkpoint", worker, inspection]
     try expect(run(commands, type: type), equals: ["0 1 2", "0 1 2"])
   }
 
@@ -204,6 +210,30 @@ import Testing
     let (recipe, worker) = try trainingCommands()
     let inspection = "cat cats.epochs cats.model"
     let commands = [writeModel(stoppingInEpoch: 2), recipe, "test -e stopped", worker, inspection]
+    try expect(run(commands, type: type), equals: ["0", "1", "2", "0 1 2"])
+  }
+
+  @Test(arguments: queueTypes)
+  func `a training that is killed repeats no finished epoch`(type: String) throws {
+    let model = writeModel(stoppingInEpoch: 2, by: "signal.raise_signal(signal.SIGKILL)")
+    let commands = [model, try trainingCommands().recipe, "cat cats.epochs cats.model"]
+    try expect(run(commands, type: type), equals: ["0", "1", "2", "2", "0 1 2"])
+  }
+
+  @Test(arguments: queueTypes)
+  func `a training that is cancelled and published again starts afresh`(type: String) throws {
+    let (recipe, worker) = try trainingCommands()
+    let sendID = #"await_term(lambda: pathlib.Path("id").write_text(os.environ["WORKQ_MESSAGE_ID"]))"#
+    // A worker that has just started does not answer yet. The loop also ends if the test's shell has failed.
+    let cancel = #"mkfifo id; { id=$(cat id); until workq cancel training "$id"; do kill -0 $$; done; } &"#
+    let commands = [
+      writeModel(stoppingInEpoch: 2, by: sendID),
+      cancel,
+      recipe.replacing(worker, with: "\(worker) || test $? = 1"),
+      "wait $!; test ! -e cats.model; : >cats.epochs; workq publish -q training cats",
+      worker,
+      "cat cats.epochs cats.model",
+    ]
     try expect(run(commands, type: type), equals: ["0", "1", "2", "0 1 2"])
   }
 
