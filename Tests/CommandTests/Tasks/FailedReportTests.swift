@@ -81,7 +81,7 @@ import Testing
     #expect(
       sampleLines(stderr: ["no room", "exists", "exists", "exists"], firstErrors: ["a", "b", "c", "d"]) == [
         "'3.jpg': exists", "  first attempt: d", "'2.jpg': exists", "  first attempt: c", "'0.jpg': no room",
-        "  first attempt: a", "and other first errors (to see all, use peek q.failed --count all)",
+        "  first attempt: a", "and other first errors (see peek q.failed -c all)",
       ])
   }
 
