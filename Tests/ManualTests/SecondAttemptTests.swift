@@ -237,6 +237,13 @@ import Testing
     try expect(run(commands, type: type), equals: ["0", "1", "2", "0 1 2"])
   }
 
+  @Test(arguments: queueTypes) func `a training's id may have a slash`(type: String) throws {
+    let publishing = "workq publish -q training --message-id exp/7 birds"
+    let commands = [writeModel(stoppingInEpoch: 0, by: "pass"), publishing, try trainingCommands().recipe]
+    try expect(
+      run(commands + ["cat birds.epochs birds.model"], type: type), equals: ["0", "1", "2", "0 1 2"])
+  }
+
   // MARK: Queue the mail that a server receives
 
   /// Passes a mail to the command of the alias, which is split into words and started without a shell, as Exim does it.
