@@ -85,6 +85,21 @@ import Testing
       ])
   }
 
+  @Test func `a first error that no sample has gets its hint beside that of other last lines`() {
+    let lines = sampleLines(stderr: ["a", "b", "c", "d"], firstErrors: ["quota", "db", "db", "db"])
+    #expect(
+      lines.suffix(2) == [
+        "and other messages (to see all, add --list)", "and other first errors (see peek q.failed -c all)",
+      ])
+  }
+
+  @Test(arguments: [["a", "b", "c", "d"], ["a", "a", "b", "c"]])
+  func `there is no hint to peek if the samples have all first errors`(stderr: [String]) {
+    let lines = sampleLines(stderr: stderr, firstErrors: ["quota", "db", "quota", "db"])
+    #expect(lines.contains("  first attempt: quota"))
+    #expect(lines.filter { $0.contains("peek") } == [])
+  }
+
   @Test func `a first error is escaped, and keeps its end at a narrow terminal`() throws {
     let firstError = "\u{1b}[2J\n\(String(repeating: "x", count: 200)) end"
     let line = try #require(sampleLines(stderr: ["exists"], firstErrors: [firstError]).last)

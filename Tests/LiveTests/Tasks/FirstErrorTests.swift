@@ -82,6 +82,37 @@ import Testing
     #expect(result.outputLines == causes.map { "first attempt: \($0)" } + causes)
   }
 
+  /// Returns a script that parks six tasks in their order, whose last errors differ and whose first errors are `cause`.
+  private func parkSixLeftovers(type: String, cause: String) -> String {
+    let job = #"mkdir "$1" 2>/dev/null || { echo "$1: File exists" >&2; exit 1; }; \#(cause) >&2; exit 7"#
+    return park("d1 d2 d3 d4 d5 d6", type: type, job: job)
+  }
+
+  @Test(arguments: queueTypes)
+  func `the hint leads to a first error that only the oldest tasks have`(type: String) throws {
+    let cause = "case $1 in d[12]) echo disk quota exceeded ;; *) echo cannot connect to db ;; esac"
+    let result = try OwnVirtualHost().sh(
+      """
+      \(parkSixLeftovers(type: type, cause: cause))
+      workq failed q >report
+      grep -o 'quota\\|and other [a-z ]*[a-z]' report
+      workq $(sed -n 's/.*first errors (see \\(.*\\))$/\\1/p' report) | grep -c 'first attempt.*disk quota exceeded'
+      """)
+    #expect(result.outputLines == ["and other messages", "and other first errors", "2"])
+  }
+
+  @Test(arguments: queueTypes)
+  func `there is no hint to peek if the omitted tasks have the first errors of the samples`(type: String)
+    throws
+  {
+    let result = try OwnVirtualHost().sh(
+      """
+      \(parkSixLeftovers(type: type, cause: "echo cannot connect to db"))
+      workq failed q | grep -o 'and other.*'
+      """)
+    #expect(result.outputLines == ["and other messages (to see all, add --list)"])
+  }
+
   @Test(arguments: queueTypes)
   func `--grep and --list have only the last error of a task with a first error`(type: String) throws {
     let result = try OwnVirtualHost().sh(
