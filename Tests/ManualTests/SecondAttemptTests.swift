@@ -221,6 +221,15 @@ import Testing
   }
 
   @Test(arguments: queueTypes)
+  func `only a training that continues names its checkpoint`(type: String) throws {
+    let model = writeModel(stoppingInEpoch: 2, by: "signal.raise_signal(signal.SIGKILL)")
+    let commands = [model, try trainingCommands().recipe, "grep -h continuing logs/*"]
+    let lines = try run(commands, type: type)
+    #expect(lines.count == 1)
+    #expect(lines.first?.wholeMatch(of: /continuing from cats\..+\.checkpoint/) != nil, "\(lines)")
+  }
+
+  @Test(arguments: queueTypes)
   func `a training that is cancelled and published again starts afresh`(type: String) throws {
     let (recipe, worker) = try trainingCommands()
     let sendID = #"await_term(lambda: pathlib.Path("id").write_text(os.environ["WORKQ_MESSAGE_ID"]))"#
