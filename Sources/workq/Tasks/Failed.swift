@@ -220,8 +220,8 @@ extension Failed {
         usually the last line of stderr; blank lines and the end of a stack trace are skipped, and so are the \
         closing remarks of some programs, such as tar, git and psql. If a task's first attempt has failed in \
         another way than its last, the line 'first attempt' shows how. --list omits that line. To see each parked \
-        task's first error, and more of its stderr, run `workq peek QUEUE.failed`. Failed tasks that are scheduled \
-        for retry are shown, too.
+        task's first error, and more of its stderr, run `workq peek QUEUE.failed -c all`. Failed tasks that are \
+        scheduled for retry are shown, too.
         To read the tasks, workq receives them all, and requeues them in the same order. For 100,000 tasks, \
         this takes some seconds. Up to RabbitMQ 4.2, the user must also be permitted to publish; see \
         workq-peek(1).

@@ -46,7 +46,10 @@ extension Work {
         .flag(
           "no-ack", short: "A", aliases: ["auto-ack"],
           summary: "Acknowledge tasks before they run (a crash loses them)",
-          details: "In return, hardly any task runs twice. Cannot be used with the action `requeue`."
+          details: """
+            In return, a crash repeats hardly any task. But if the network stalls and the connection is then lost, \
+            up to --prefetch tasks run again. Cannot be used with the action `requeue`.
+            """
         ) { $0.work.worker.acksAfterRun = false },
         .flag(
           "no-declare", summary: "Exit with 78 if the queue is missing, instead of creating it",
