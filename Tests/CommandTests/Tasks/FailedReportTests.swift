@@ -93,6 +93,12 @@ import Testing
       ])
   }
 
+  @Test func `the fourth different first error gets its hint if the samples have the other three`() {
+    let firstErrors = ["a", "b", "c", "quota", "a", "b", "c"]
+    let lines = sampleLines(stderr: firstErrors.map { _ in "exists" }, firstErrors: firstErrors)
+    #expect(lines.last == "and other first errors (see peek q.failed -c all)")
+  }
+
   @Test(arguments: [["a", "b", "c", "d"], ["a", "a", "b", "c"]])
   func `there is no hint to peek if the samples have all first errors`(stderr: [String]) {
     let lines = sampleLines(stderr: stderr, firstErrors: ["quota", "db", "quota", "db"])
