@@ -71,6 +71,8 @@ final class SimulatedCommands {
   private var processes: [Process] = []
   /// Called when a program has started a command for tasks.
   var onStart: (Program) -> Void = { _ in }
+  /// Called when a command has read a task, before the ledger records that run.
+  var onTaskStart: (Program, TaskRecord) -> Void = { _, _ in }
   /// Called when a program first signals a command to stop, with the time for which the command has worked.
   var onStopSignal: (Program, Time) -> Void = { _, _ in }
   /// Called when a command or a resident command's task has ended without such a signal, with the time that it took.
@@ -176,15 +178,7 @@ final class SimulatedCommands {
       world.reportViolation("a command gets the unknown task \(String(decoding: body, as: UTF8.self))")
       return
     }
-    // A worker must reattach the redelivery of a running task to that run, instead of starting a second run. The retry
-    // that another worker has published during that run is the next attempt, and no redelivery.
-    if task.copyCount == 1, !task.wasSettledByMistake, !task.isRepeatedCall,
-      task.runs.contains(where: {
-        $0.program === process.program && $0.result == nil && $0.startTime >= task.lastRetryTime
-      })
-    {
-      world.reportViolation("task \(task.id) runs twice at the same time in \(process.program.name)")
-    }
+    onTaskStart(process.program, task)
     let run = ledger.beginRun(of: task, in: process.program)
     process.assignments.append(Assignment(task: task, number: number, run: run))
     world.log("task \(task.id) runs in \(process.program.name), for the \(task.runs.count). time")

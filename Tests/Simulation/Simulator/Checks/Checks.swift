@@ -30,6 +30,7 @@ final class Checks {
     player.onStart = { [unowned self] in scheduleTimeLimit(forCaller: $0) }
     player.onExit = { [unowned self] in checkExit($0) }
     player.commands.onStart = { [unowned self] in checkCommandStart(by: $0) }
+    player.commands.onTaskStart = { [unowned self] in checkReattachment(of: $1, by: $0) }
     player.commands.onStopSignal = { [unowned self] in checkCommandStop(by: $0, after: $1) }
     player.commands.onWorkDone = { [unowned self] in checkRunTime($1, in: $0) }
   }
@@ -42,6 +43,19 @@ final class Checks {
   }
 
   // MARK: While the story plays
+
+  /// Checks that a worker reattaches the redelivery of a running task to that run, instead of starting a second run.
+  ///
+  /// A worker with `--no-ack` never reattaches a task that it has started.
+  private func checkReattachment(of task: TaskRecord, by worker: Program) {
+    guard task.copyCount == 1, !task.wasSettledByMistake, !task.isRepeatedCall, !worker.has("--no-ack")
+    else { return }
+    // Neither another worker's retry nor an equal task after a deletion is a redelivery of an earlier run's task.
+    let minStartTime = max(task.lastRetryTime, task.lastDeletionTime)
+    if task.runs.contains(where: { $0.program === worker && $0.result == nil && $0.startTime >= minStartTime }) {
+      world.reportViolation("task \(task.id) runs twice at the same time in \(worker.name)")
+    }
+  }
 
   private func checkSettlement(of delivery: UnackedDelivery, as disposition: Disposition) {
     if disposition == .acked {

@@ -93,6 +93,8 @@ final class TaskRecord {
   private(set) var acceptTime = Time.never
   /// When a copy of the task last arrived in a retry queue.
   private(set) var lastRetryTime: Time = .zero
+  /// When a copy of the task was last deleted with its queue, or purged.
+  private(set) var lastDeletionTime: Time = .zero
   /// When `move` or `retry` last published the task, or another client returned it; nil if none did.
   var returnTime: Time?
   /// Whether a caller waits for a reply, in which case the task is not retried for longer than the caller waits.
@@ -151,6 +153,7 @@ final class TaskRecord {
   func recordRemoval(_ disposition: Disposition) {
     copyCount -= 1
     goneTime = copyCount == 0 ? ledger.world.now : .never
+    if disposition == .deleted { lastDeletionTime = ledger.world.now }
     if disposition == .deleted || disposition == .dropped || disposition == .expired {
       lossReason = disposition
     }
