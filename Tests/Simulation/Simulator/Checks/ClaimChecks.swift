@@ -10,16 +10,18 @@ extension Checks {
     else { return }
     let endedRuns = task.runs.filter { $0.result != nil && !$0.isAcked }
     let ownRun = endedRuns.last { $0.program === worker }
-    let ownCopy = task.confirmedCopyPublishers.lastIndex { $0 === worker }
-    if ownRun != nil || ownCopy != nil {
-      ownRun?.isAcked = true
-      if let ownCopy { task.confirmedCopyPublishers.remove(at: ownCopy) }
+    if let index = task.confirmedCopies.lastIndex(where: { $0.publisher === worker }) {
+      let copy = task.confirmedCopies.remove(at: index)
+      // A copy after a run is that run's retry, and one ack ends both. An earlier copy has replaced another delivery.
+      if let ownRun, ownRun.endTime <= copy.arrivalTime { ownRun.isAcked = true }
+    } else if let ownRun {
+      ownRun.isAcked = true
     } else if let run = endedRuns.last(where: {
       $0.result == .succeeded && isOutputConfirmed(of: task, after: $0)
     }) {
       run.isAcked = true
-    } else if let copy = task.confirmedCopyPublishers.lastIndex(where: { isCopier($0, of: task) }) {
-      task.confirmedCopyPublishers.remove(at: copy)
+    } else if let index = task.confirmedCopies.lastIndex(where: { isCopier($0.publisher, of: task) }) {
+      task.confirmedCopies.remove(at: index)
     } else {
       world.reportViolation("\(worker.name) acks task \(task.id), for which no run has been completed")
     }
@@ -27,7 +29,7 @@ extension Checks {
 
   private func isOutputConfirmed(of task: TaskRecord, after run: TaskRun) -> Bool {
     guard run.program.publishesTasks else { return true }
-    return task.successor?.confirmedCopyPublishers.contains { $0 === run.program } == true
+    return task.successor?.confirmedCopies.contains { $0.publisher === run.program } == true
   }
 
   /// Returns whether a program publishes copies of a task, as opposed to the task itself.

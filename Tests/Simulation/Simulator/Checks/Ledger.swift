@@ -105,8 +105,8 @@ final class TaskRecord {
   private(set) var goneTime = Time.never
   /// How often the story's other client has published the task.
   var storyPublishCount: Int = 0
-  /// The publishers of the copies that the broker has confirmed, and to which no ack has been attributed.
-  var confirmedCopyPublishers: [Program] = []
+  /// The copies that the broker has confirmed, and to which no ack has been attributed.
+  var confirmedCopies: [(publisher: Program, arrivalTime: Time)] = []
   /// How often publishers with `--once-per` have published the task.
   var oncePerPublishCount = 0
   /// Why the task may be gone without a successful run.
