@@ -34,6 +34,8 @@ final class Program {
   var publishedCounts: [String: Int] = [:]
   /// The number of messages that were delivered to the program, by queue.
   var deliveredCounts: [String: Int] = [:]
+  /// For each queue that the program has ceased to consume, the time of its last `basic.cancel` or `basic.get`.
+  var lastPollTimes: [String: Time] = [:]
   /// Whether the story has a `silence` event.
   var mayMeetSilence = false
   /// The number of turns since `turnCountStart`, with which `World` detects a busy loop.

@@ -34,6 +34,7 @@ extension BrokerChannel {
         tag: tag, channel: self, queue: queue, requiresAcks: !isNoAck, prefetch: prefetch,
         priority: arguments["x-priority"].flatMap { Int($0) } ?? 0)
       consumers.append(consumer)
+      connection.program.lastPollTimes[name] = nil
       world.log("\(self) consumes \(name) as \(tag), prefetch \(prefetch)")
       forward(.consumeOk) { $0.shortString(tag) }
       queue.consume(consumer)
@@ -70,6 +71,7 @@ extension BrokerChannel {
     guard state == .open else { return }
     for consumer in consumers where consumer.tag == tag { consumer.queue.remove(consumer) }
     consumers.removeAll { $0.tag == tag }
+    if let queue { connection.program.lastPollTimes[queue.name] = world.now }
     world.log("\(self) cancels its consumer \(tag)")
     forward(.cancelOk) { $0.shortString(tag) }
     // Another consumer may now be the single active consumer.
@@ -88,6 +90,7 @@ extension BrokerChannel {
       close(error, cause: .get)
       return
     }
+    if connection.program.lastPollTimes[name] != nil { connection.program.lastPollTimes[name] = world.now }
     guard let (message, tag) = queue.get(for: self) else {
       send(.getEmpty) { $0.shortString("") }
       return

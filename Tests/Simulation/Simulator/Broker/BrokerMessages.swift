@@ -14,7 +14,7 @@ final class QueuedMessage {
   var acquiredCount = 0
   var isRedelivered = false
   var expiryTime = Time.never
-  /// When the message was enqueued or last requeued.
+  /// When the message was enqueued, was last requeued, or came to the end of a delay.
   var readyTime = Time.zero
   /// The program whose consumer had the message before it was last requeued.
   weak var lastHolder: Program?

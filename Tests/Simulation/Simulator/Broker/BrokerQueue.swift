@@ -374,6 +374,9 @@ final class BrokerQueue {
   private func endDelay(of message: QueuedMessage) {
     guard let index = delayed.firstIndex(where: { $0 === message }) else { return }
     delayed.remove(at: index)
+    // The message arrives only now, like a task that returns from a retry queue.
+    message.readyTime = broker.world.now
+    message.lastHolder = nil
     ready.insert(message, at: requeuedCount)
     requeuedCount += 1
     deliver()

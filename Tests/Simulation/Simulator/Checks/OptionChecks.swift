@@ -128,14 +128,18 @@ extension Checks {
   }
 
   /// Checks that a worker with `--drain` leaves only tasks that have just arrived or that others have just requeued.
+  ///
+  /// The time counts until the worker has cancelled its consumer, because the rest of its exit may take seconds.
   private func checkDrain(_ run: Player.ProgramRun) {
     let program = run.program
     guard program.has("--drain"), run.signalCount == 0, !program.hasExitedForOutage,
       !program.has("--count", "--idle-timeout", "--max-time", "--max-failures")
     else { return }
     let queues = player.broker.queuesInOrder
-    let missed = queues.filter { program.consumes($0) }.flatMap(\.ready)
-      .filter { world.now - $0.readyTime > .seconds(1) || $0.lastHolder === program }
+    let missed = queues.filter { program.consumes($0) }.flatMap { queue in
+      let pollTime = program.lastPollTimes[queue.name] ?? world.now
+      return queue.ready.filter { $0.readyTime + .seconds(1) < pollTime || $0.lastHolder === program }
+    }
     if !missed.isEmpty { world.reportViolation("\(program.name) ends, and \(missed.count) tasks wait") }
     guard program.has("--wait-for-retries") else { return }
     let retries = queues.filter { $0.name.contains(".retry.") }.flatMap(\.ready)
