@@ -89,6 +89,8 @@ final class TaskRecord {
   private(set) var wasAccepted = false
   /// How often the task has arrived in a failed queue.
   private(set) var parkCount = 0
+  /// When the task last arrived in a failed queue; nil if it never did.
+  private(set) var lastParkTime: Time?
   /// When the task first arrived in a queue.
   private(set) var acceptTime = Time.never
   /// When a copy of the task last arrived in a retry queue.
@@ -135,7 +137,6 @@ final class TaskRecord {
   var predecessor: TaskRecord? { ledger.tasks[id - Self.successorOffset] }
   /// When a program other than a worker last put this task, or its predecessor, into a queue.
   var submitTime: Time { max(predecessor?.submitTime ?? acceptTime, returnTime ?? .zero) }
-  var isParked: Bool { parkCount > 0 }
   /// The number of successful runs that a worker may count.
   var successCount: Int { runs.count { $0.result == .succeeded } }
   /// The number of successful runs that a worker must count.
@@ -145,7 +146,10 @@ final class TaskRecord {
     copyCount += 1
     wasAccepted = true
     acceptTime = min(acceptTime, ledger.world.now)
-    if queue.hasSuffix(".failed") { parkCount += 1 }
+    if queue.hasSuffix(".failed") {
+      parkCount += 1
+      lastParkTime = ledger.world.now
+    }
     if queue.contains(".retry.") { lastRetryTime = ledger.world.now }
   }
 

@@ -185,13 +185,14 @@ extension Checks {
 
   /// Checks that a task that was parked after a failure has had all its attempts.
   func checkAttempts(of task: TaskRecord) {
-    guard !player.hasFaults, !mayCancel, !task.isCall, task.isParked, let last = task.runs.last,
-      last.isRetryableFailure, !last.program.has("park")
-    else { return }
+    guard !player.hasFaults, !mayCancel, !task.isCall, let parkTime = task.lastParkTime else { return }
+    // The task runs again if `retry` moves it back.
+    let runs = task.runs.filter { $0.startTime <= parkTime }
+    guard let last = runs.last, last.isRetryableFailure, !last.program.has("park") else { return }
     let workers = player.programs.filter(\.isWorker)
     let attempts = workers.map(\.program.maxAttempts).min() ?? Program.defaultMaxAttempts
-    if task.runs.count < attempts {
-      world.reportViolation("task \(task.id) is parked after \(task.runs.count) of \(attempts) attempts")
+    if runs.count < attempts {
+      world.reportViolation("task \(task.id) is parked after \(runs.count) of \(attempts) attempts")
     }
   }
 }

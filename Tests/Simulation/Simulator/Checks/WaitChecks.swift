@@ -174,7 +174,7 @@ extension Checks {
 
   /// Returns whether a task was parked or dropped; a worker drops a task only after it has reported that.
   private func mayHaveFailed(_ task: TaskRecord) -> Bool {
-    task.isParked || task.lossReason != nil
+    task.parkCount > 0 || task.lossReason != nil
       || task.runs.contains { $0.program.has("drop") && $0.result != nil && $0.result != .succeeded }
   }
 
