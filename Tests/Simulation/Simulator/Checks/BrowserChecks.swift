@@ -8,6 +8,9 @@ struct SourceQueue {
   /// The ids of the ready tasks, in their order.
   let tasks: [Int]
   private let useCount: Int
+  /// The messages that other programs held, and may requeue at any time.
+  private let heldMessages: [QueuedMessage]
+  private let time: Time
 
   /// Takes the snapshot for a program that starts; returns nil if its subcommand has no source queue.
   init?(of program: Program, in broker: Broker) {
@@ -32,12 +35,14 @@ struct SourceQueue {
     let queue = broker.queues[name]
     tasks = queue?.ready.compactMap(\.task?.id) ?? []
     useCount = queue?.useCount ?? 0
+    heldMessages = queue?.unacked.values.map(\.message) ?? []
+    time = broker.world.now
   }
 
-  /// Returns whether all enqueues and deliveries since the snapshot were those of `program`.
+  /// Returns whether all enqueues, deliveries and requeues since the snapshot were those of `program`.
   func isUsedOnly(by program: Program, queue: BrokerQueue) -> Bool {
     let ownUseCount = program.deliveredCounts[name, default: 0] + program.publishedCounts[name, default: 0]
-    return queue.useCount - useCount == ownUseCount
+    return queue.useCount - useCount == ownUseCount && heldMessages.allSatisfy { $0.readyTime <= time }
   }
 }
 
