@@ -34,6 +34,8 @@ final class Program {
   var publishedCounts: [String: Int] = [:]
   /// The number of messages that were delivered to the program, by queue.
   var deliveredCounts: [String: Int] = [:]
+  /// The number of tasks that a worker has parked or dropped without running them.
+  var unrunTaskCount: Int = 0
   /// For each queue that the program has ceased to consume, the time of its last `basic.cancel` or `basic.get`.
   var lastPollTimes: [String: Time] = [:]
   /// Whether the story has a `silence` event.

@@ -58,6 +58,7 @@ final class Checks {
   }
 
   private func checkSettlement(of delivery: UnackedDelivery, as disposition: Disposition) {
+    recordUnrunTask(of: delivery, settledAs: disposition)
     if disposition == .acked {
       recordAckAtStart(delivery)
       recordSimulatedRun(delivery)

@@ -106,15 +106,15 @@ extension Checks {
     checkGrace(run)
   }
 
-  /// Checks that a worker has run as many tasks as `--count` says, or fewer if it had another reason to exit.
+  /// Checks that a worker has handled as many tasks as `--count` says, or fewer if it had another reason to exit.
   private func checkCount(_ run: Player.ProgramRun) {
     let program = run.program
     guard let limit = program.number(of: "--count"), !program.isBatchOrResident, !program.simulatesWork
     else { return }
-    let runCount = player.ledger.runs(of: program).count
+    let taskCount = player.ledger.runs(of: program).count + program.unrunTaskCount
     let mayExitEarly = run.signalCount > 0 || mayCancel || run.exitsByItself || program.has("--max-failures")
-    if runCount > limit || (runCount < limit && !mayExitEarly) {
-      world.reportViolation("\(program.name) ends after \(runCount) tasks with a --count of \(limit)")
+    if taskCount > limit || (taskCount < limit && !mayExitEarly) {
+      world.reportViolation("\(program.name) ends after \(taskCount) tasks with a --count of \(limit)")
     }
   }
 
@@ -170,6 +170,15 @@ extension Checks {
       world.reportViolation(
         "\(program.name) works for \(time.text) s on task \(task.id), which takes \(expected.text) s")
     }
+  }
+
+  /// Records that a worker has parked or dropped a task without a run, because the task has had all its attempts.
+  func recordUnrunTask(of delivery: UnackedDelivery, settledAs disposition: Disposition) {
+    guard let worker = delivery.program, let task = delivery.message.task,
+      task.runs.count >= worker.maxAttempts, task.runs.allSatisfy({ $0.startTime < delivery.deliveryTime })
+    else { return }
+    let isParked = disposition == .acked && (task.lastParkTime ?? .zero) > delivery.deliveryTime
+    if isParked || disposition == .dropped { worker.unrunTaskCount += 1 }
   }
 
   /// Checks that a worker has run a task since the delivery that it acks.
