@@ -3,6 +3,7 @@ extension Program {
   /// The queue that stories use as the target of `--then`, and that no worker consumes.
   static let outputQueue = "next"
   static let defaultMaxAttempts = 5
+  private static let defaultQueue: String = "task_queue"
 
   var subcommand: String? { arguments.first }
   var isWorker: Bool { subcommand == "work" }
@@ -24,13 +25,16 @@ extension Program {
   var operands: [String] { Array(arguments.dropFirst().prefix { !$0.hasPrefix("-") }) }
   /// Whether a worker has no command, and takes one second for each dot in a task instead.
   var simulatesWork: Bool { isWorker && !has("--") }
+  /// The queue of a worker or a publisher.
+  var workQueue: String { value(of: "-q") ?? Self.defaultQueue }
   /// The value of `-j`.
   var concurrency: Int { number(of: "-j") ?? 1 }
   var maxAttempts: Int { number(of: "--max-attempts") ?? Self.defaultMaxAttempts }
 
   /// Returns whether a worker consumes a queue, as opposed to only publishing to it.
   func consumes(_ queue: BrokerQueue) -> Bool {
-    has(queue.name) && queue.name != value(of: "--then") && !queue.name.hasSuffix(".failed")
+    queue.name == workQueue
+      || (has(queue.name) && queue.name != value(of: "--then") && !queue.name.hasSuffix(".failed"))
   }
 
   /// Returns whether any of the words is among the arguments.

@@ -198,8 +198,7 @@ extension Checks {
 
   /// Returns the tasks that are in a publisher's work queue or in its retry queues.
   private func unendedTasks(among tasks: [TaskRecord], of program: Program) -> [TaskRecord] {
-    let names = program.value(of: "-q").map { [$0] } ?? []
-    let ids = Set(activeQueues(of: names).flatMap(\.tasks).map(\.id))
+    let ids = Set(activeQueues(of: [program.workQueue]).flatMap(\.tasks).map(\.id))
     return tasks.filter { ids.contains($0.id) }
   }
 
