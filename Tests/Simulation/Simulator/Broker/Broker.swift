@@ -125,7 +125,7 @@ final class Broker {
     guard !isNoWait else { return }
     let queue = queues[name]
     sendDeclareOk(
-      for: name, readyCount: queue?.ready.count ?? 0, consumerCount: queue?.reportedConsumerCount ?? 0,
+      for: name, readyCount: queue?.ready.count ?? 0, consumerCount: queue?.reportedConsumers.count ?? 0,
       on: channel)
   }
 

@@ -129,6 +129,9 @@ final class BrokerConsumer {
     self.priority = priority
   }
 
+  /// Whether the queue has removed a consumer that its channel still has.
+  var isForgotten: Bool { !queue.consumers.contains { $0 === self } }
+
   /// Whether the prefetch count allows another delivery.
   var hasRoom: Bool { !requiresAcks || prefetch == 0 || unackedCount < prefetch }
 }

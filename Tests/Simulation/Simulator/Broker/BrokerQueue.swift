@@ -197,10 +197,11 @@ final class BrokerQueue {
 
   func remove(_ consumer: BrokerConsumer) { consumers.removeAll { $0 === consumer } }
 
-  /// The count of `queue.declare-ok`, in which a quorum queue includes cancelled consumers with unsettled deliveries.
-  var reportedConsumerCount: Int {
+  /// The consumers that `queue.declare-ok` counts; a quorum queue includes cancelled ones with unsettled deliveries.
+  var reportedConsumers: [BrokerConsumer] {
     let holders = isQuorum ? unacked.values.compactMap(\.consumer) : []
-    return Set((consumers + holders).map(ObjectIdentifier.init)).count
+    var seen: Set<ObjectIdentifier> = []
+    return (consumers + holders).filter { seen.insert(ObjectIdentifier($0)).inserted }
   }
 
   /// Whether the queue has a single active consumer, which is its oldest consumer.

@@ -18,6 +18,7 @@ extension Checks {
   private static let minTimeBetweenCounts: Time = .seconds(6)
   /// How long a new worker may take until it replies to control requests.
   private static let controlDelay = Time.seconds(1)
+  private static let controlConsumerTag: String = "requests"
 
   /// Returns how long a series of packets may take, if one of them meets a latency spike.
   private func maxTime(ofPackets count: Int64) -> Time {
@@ -48,6 +49,25 @@ extension Checks {
       }
   }
 
+  /// Returns whether a consumer that one of the queues has forgotten masks another worker that does not reply.
+  ///
+  /// A wait compares the number of consumers with the number of replies, so the two faults cancel each other out.
+  private func hasMaskedWorker(on names: [String]) -> Bool {
+    let consumers = player.broker.connections.flatMap(\.openChannels).flatMap(\.consumers)
+    return consumers.contains { forgotten in
+      guard forgotten.isForgotten, names.contains(forgotten.queue.name) else { return false }
+      return forgotten.queue.reportedConsumers.contains { !repliesToRequests($0.channel.connection.program) }
+    }
+  }
+
+  /// Returns whether a program has had a consumer of control requests for long enough to be in a wait's counts.
+  private func repliesToRequests(_ program: Program) -> Bool {
+    let connections = player.broker.openConnections.filter { $0.program === program && !$0.isSilent }
+    return connections.flatMap(\.openChannels).flatMap(\.consumers).contains {
+      $0.tag == Self.controlConsumerTag && world.now - $0.queue.creationTime > Self.maxSilence
+    }
+  }
+
   // MARK: workq wait
 
   /// Checks the exit code of `workq wait` against the tasks that are left, and that the wait has not ended late.
@@ -58,6 +78,7 @@ extension Checks {
     guard run.signalCount == 0 else { return }
     checkExitCode(of: program, allowed: allowedExitCodes(ofWait: program), quotesLastError: true)
     guard program.hasSucceeded || program.exitCode == ExitCode.tasksFailed else { return }
+    guard !hasMaskedWorker(on: program.operands) else { return }
     for (task, place) in remainingTasks(of: program) where task.submitTime < program.startTime {
       world.reportViolation("\(program.name) ends with \(program.exitCode), and task \(task.id) \(place)")
     }
@@ -207,7 +228,8 @@ extension Checks {
     guard let line = program.errorLines.last, !mayLoseCompletions(of: tasks) else { return }
     let hasWaitedInVain = line.contains("not done after") && unendedTasks(among: tasks, of: program).isEmpty
     // AMQP cannot count the tasks that a client holds after `basic.get`, as the manual says.
-    let mayBeHidden = player.story.borrowsTasks(forAtLeast: Self.minTimeBetweenCounts)
+    let mayBeBorrowed = player.story.borrowsTasks(forAtLeast: Self.minTimeBetweenCounts)
+    let mayBeHidden = mayBeBorrowed || hasMaskedWorker(on: [program.workQueue])
     if hasWaitedInVain || (line.contains("lost: ") && !mayBeHidden) {
       world.reportViolation("\(program.name) has missed a completion: \(line)")
     }
