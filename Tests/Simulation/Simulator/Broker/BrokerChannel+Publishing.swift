@@ -172,6 +172,7 @@ extension BrokerChannel {
 
   /// Confirms a message that is in a queue, and records that in the ledger.
   private func confirm(_ message: QueuedMessage, tag: UInt64, after delay: Time) {
+    if connection.program.isWorker { message.task?.recordCopy(message, by: connection.program) }
     let copy = (publisher: connection.program, arrivalTime: world.now)
     if let task = message.task {
       world.schedule(after: delay) { task.confirmedCopies.append(copy) }

@@ -50,8 +50,8 @@ final class Checks {
   private func checkReattachment(of task: TaskRecord, by worker: Program) {
     guard task.copyCount == 1, !task.wasSettledByMistake, !task.isRepeatedCall, !worker.has("--no-ack")
     else { return }
-    // Neither another worker's retry nor an equal task after a deletion is a redelivery of an earlier run's task.
-    let minStartTime = max(task.lastRetryTime, task.lastDeletionTime)
+    // A task that another worker has retried or parked, and an equal task after a deletion, are no redeliveries.
+    let minStartTime = max(task.lastRetryTime, task.lastParkTime ?? .zero, task.lastDeletionTime)
     if task.runs.contains(where: { $0.program === worker && $0.result == nil && $0.startTime >= minStartTime }) {
       world.reportViolation("task \(task.id) runs twice at the same time in \(worker.name)")
     }

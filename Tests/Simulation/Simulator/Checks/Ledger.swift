@@ -93,7 +93,7 @@ final class TaskRecord {
   private(set) var lastParkTime: Time?
   /// When the task first arrived in a queue.
   private(set) var acceptTime = Time.never
-  /// When a copy of the task last arrived in a retry queue.
+  /// When a worker last published a copy of the task for its next attempt.
   private(set) var lastRetryTime: Time = .zero
   /// When a copy of the task was last deleted with its queue, or purged.
   private(set) var lastDeletionTime: Time = .zero
@@ -151,6 +151,12 @@ final class TaskRecord {
       lastParkTime = ledger.world.now
     }
     if queue.contains(".retry.") { lastRetryTime = ledger.world.now }
+  }
+
+  /// Records that a worker has published a copy of the task.
+  func recordCopy(_ message: QueuedMessage, by worker: Program) {
+    let hasRunEnded = runs.last { $0.program === worker }?.result != nil
+    if worker.has("requeue"), hasRunEnded { lastRetryTime = ledger.world.now }
   }
 
   /// Records that a copy has left its queue, and reports a violation if the task is lost with that copy.
