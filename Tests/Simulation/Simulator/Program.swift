@@ -38,6 +38,8 @@ final class Program {
   var unrunTaskCount: Int = 0
   /// For each queue that the program has ceased to consume, the time of its last `basic.cancel` or `basic.get`.
   var lastPollTimes: [String: Time] = [:]
+  /// Until when a worker may keep other tasks from starting beside a task that it suspects of a crash.
+  var isolationEndTime: Time = .zero
   /// Whether the story has a `silence` event.
   var mayMeetSilence = false
   /// The number of turns since `turnCountStart`, with which `World` detects a busy loop.
@@ -121,7 +123,8 @@ final class Program {
     let machineDeadline = program_late_until(pointer)
     guard machineDeadline != 0 else { return }
     let end = World.time(ofMachine: machineDeadline)
-    guard end > world.now + deadlineSlack else { return }
+    // A worker whose suspicion has lapsed may end an isolation early, but sets no deadline for that.
+    guard end > world.now + deadlineSlack, end > isolationEndTime else { return }
     world.reportViolation(
       "\(name) did what was due only because it was woken by chance, and otherwise at \(end.text) s")
   }

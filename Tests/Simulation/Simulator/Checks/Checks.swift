@@ -18,6 +18,8 @@ final class Checks {
   /// A poison message runs up to 17 times before it is parked, and some more times if RabbitMQ 3.10 has changed the
   /// order of the tasks.
   private static let maxPoisonRuns = 40
+  /// How long a worker isolates a task that it suspects of a crash, plus the rounding of its timer.
+  private static let maxIsolationTime: Time = .seconds(10.002)
 
   let player: Player
   var world: World { player.world }
@@ -30,7 +32,7 @@ final class Checks {
     player.onStart = { [unowned self] in scheduleTimeLimit(forCaller: $0) }
     player.onExit = { [unowned self] in checkExit($0) }
     player.commands.onStart = { [unowned self] in checkCommandStart(by: $0) }
-    player.commands.onTaskStart = { [unowned self] in checkReattachment(of: $1, by: $0) }
+    player.commands.onTaskStart = { [unowned self] in checkStart(of: $1, by: $0) }
     player.commands.onStopSignal = { [unowned self] in checkCommandStop(by: $0, after: $1) }
     player.commands.onWorkDone = { [unowned self] in checkRunTime($1, in: $0) }
   }
@@ -43,6 +45,11 @@ final class Checks {
   }
 
   // MARK: While the story plays
+
+  private func checkStart(of task: TaskRecord, by worker: Program) {
+    if task.hasRecordedStart { worker.isolationEndTime = world.now + Self.maxIsolationTime }
+    checkReattachment(of: task, by: worker)
+  }
 
   /// Checks that a worker reattaches the redelivery of a running task to that run, instead of starting a second run.
   ///

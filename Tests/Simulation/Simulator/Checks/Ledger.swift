@@ -99,6 +99,8 @@ final class TaskRecord {
   private(set) var lastDeletionTime: Time = .zero
   /// When `move` or `retry` last published the task, or another client returned it; nil if none did.
   var returnTime: Time?
+  /// Whether a worker has suspected the task of a crash, and has recorded a start in a copy.
+  private(set) var hasRecordedStart: Bool = false
   /// Whether a caller waits for a reply, in which case the task is not retried for longer than the caller waits.
   var isCall = false
   /// Whether the caller has published the task again, after a lost connection.
@@ -157,6 +159,7 @@ final class TaskRecord {
   func recordCopy(_ message: QueuedMessage, by worker: Program) {
     let hasRunEnded = runs.last { $0.program === worker }?.result != nil
     if worker.has("requeue"), hasRunEnded { lastRetryTime = ledger.world.now }
+    hasRecordedStart = message.properties.headers["x-workq-starts"].map { $0 != "0" } ?? false
   }
 
   /// Records that a copy has left its queue, and reports a violation if the task is lost with that copy.
