@@ -18,7 +18,6 @@ extension Checks {
   private static let minTimeBetweenCounts: Time = .seconds(6)
   /// How long a new worker may take until it replies to control requests.
   private static let controlDelay = Time.seconds(1)
-  private static let controlConsumerTag: String = "requests"
 
   /// Returns how long a series of packets may take, if one of them meets a latency spike.
   private func maxTime(ofPackets count: Int64) -> Time {
@@ -56,15 +55,16 @@ extension Checks {
     let consumers = player.broker.connections.flatMap(\.openChannels).flatMap(\.consumers)
     return consumers.contains { forgotten in
       guard forgotten.isForgotten, names.contains(forgotten.queue.name) else { return false }
-      return forgotten.queue.reportedConsumers.contains { !repliesToRequests($0.channel.connection.program) }
+      return forgotten.queue.reportedConsumers.contains { !repliesToRequests($0) }
     }
   }
 
-  /// Returns whether a program has had a consumer of control requests for long enough to be in a wait's counts.
-  private func repliesToRequests(_ program: Program) -> Bool {
+  /// Returns whether a consumer's worker has had a control queue for that queue long enough to be in a wait's counts.
+  private func repliesToRequests(_ consumer: BrokerConsumer) -> Bool {
+    let program = consumer.channel.connection.program
     let connections = player.broker.openConnections.filter { $0.program === program && !$0.isSilent }
     return connections.flatMap(\.openChannels).flatMap(\.consumers).contains {
-      $0.tag == Self.controlConsumerTag && world.now - $0.queue.creationTime > Self.maxSilence
+      $0.queue.name.hasPrefix("\(consumer.queue.name).worker.") && world.now - $0.queue.creationTime > Self.maxSilence
     }
   }
 
