@@ -38,6 +38,8 @@ final class Program {
   var unrunTaskCount: Int = 0
   /// For each queue that the program has ceased to consume, the time of its last `basic.cancel` or `basic.get`.
   var lastPollTimes: [String: Time] = [:]
+  /// For each other program, when the broker last passed one of its direct replies on to this program.
+  var lastReplyTimes: [ObjectIdentifier: Time] = [:]
   /// Until when a worker may keep other tasks from starting beside a task that it suspects of a crash.
   var isolationEndTime: Time = .zero
   /// Whether the story has a `silence` event.

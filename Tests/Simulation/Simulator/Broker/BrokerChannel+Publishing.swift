@@ -81,6 +81,7 @@ extension BrokerChannel {
       caller.receivesReplies
     {
       caller.deliverReply(message)
+      caller.connection.program.lastReplyTimes[ObjectIdentifier(connection.program)] = world.now
       confirm(tag, after: .zero)
       return
     }

@@ -48,26 +48,6 @@ extension Checks {
       }
   }
 
-  /// Returns whether a consumer that one of the queues has forgotten masks another worker that does not reply.
-  ///
-  /// A wait compares the number of consumers with the number of replies, so the two faults cancel each other out.
-  private func hasMaskedWorker(on names: [String]) -> Bool {
-    let consumers = player.broker.connections.flatMap(\.openChannels).flatMap(\.consumers)
-    return consumers.contains { forgotten in
-      guard forgotten.isForgotten, names.contains(forgotten.queue.name) else { return false }
-      return forgotten.queue.reportedConsumers.contains { !repliesToRequests($0) }
-    }
-  }
-
-  /// Returns whether a consumer's worker has had a control queue for that queue long enough to be in a wait's counts.
-  private func repliesToRequests(_ consumer: BrokerConsumer) -> Bool {
-    let program = consumer.channel.connection.program
-    let connections = player.broker.openConnections.filter { $0.program === program && !$0.isSilent }
-    return connections.flatMap(\.openChannels).flatMap(\.consumers).contains {
-      $0.queue.name.hasPrefix("\(consumer.queue.name).worker.") && world.now - $0.queue.creationTime > Self.maxSilence
-    }
-  }
-
   // MARK: workq wait
 
   /// Checks the exit code of `workq wait` against the tasks that are left, and that the wait has not ended late.
@@ -78,8 +58,11 @@ extension Checks {
     guard run.signalCount == 0 else { return }
     checkExitCode(of: program, allowed: allowedExitCodes(ofWait: program), quotesLastError: true)
     guard program.hasSucceeded || program.exitCode == ExitCode.tasksFailed else { return }
-    guard !hasMaskedWorker(on: program.operands) else { return }
-    for (task, place) in remainingTasks(of: program) where task.submitTime < program.startTime {
+    let queues = activeQueues(of: program.operands)
+    guard !queues.contains(where: hasMaskedWorker) else { return }
+    let invisibleIDs = queues.flatMap { invisibleTasks(in: $0, for: program) }.map(\.id)
+    for (task, place) in remainingTasks(of: program) {
+      guard task.submitTime < program.startTime, !invisibleIDs.contains(task.id) else { continue }
       world.reportViolation("\(program.name) ends with \(program.exitCode), and task \(task.id) \(place)")
     }
   }
@@ -229,8 +212,10 @@ extension Checks {
     let hasWaitedInVain = line.contains("not done after") && unendedTasks(among: tasks, of: program).isEmpty
     // AMQP cannot count the tasks that a client holds after `basic.get`, as the manual says.
     let mayBeBorrowed = player.story.borrowsTasks(forAtLeast: Self.minTimeBetweenCounts)
-    let mayBeHidden = mayBeBorrowed || hasMaskedWorker(on: [program.workQueue])
-    if hasWaitedInVain || (line.contains("lost: ") && !mayBeHidden) {
+    let hasBlindSpot = activeQueues(of: [program.workQueue]).contains {
+      hasMaskedWorker($0) || !invisibleTasks(in: $0, for: program).isEmpty
+    }
+    if hasWaitedInVain || (line.contains("lost: ") && !mayBeBorrowed && !hasBlindSpot) {
       world.reportViolation("\(program.name) has missed a completion: \(line)")
     }
   }

@@ -1,0 +1,35 @@
+/// What the counts of `workq wait` and `publish --wait` cannot show after certain faults, whatever a client does.
+extension Checks {
+  /// A worker whose control queue is younger than this may be missing from the last counts of a wait.
+  private static let minControlQueueAge: Time = .seconds(3)
+
+  /// Returns whether a consumer that the queue has forgotten masks another worker that does not reply.
+  ///
+  /// A wait compares the number of consumers with the number of replies, so the two faults cancel each other out.
+  func hasMaskedWorker(_ queue: BrokerQueue) -> Bool {
+    let consumers = player.broker.connections.flatMap(\.openChannels).flatMap(\.consumers)
+    return consumers.contains { $0.queue === queue && $0.isForgotten } && hasSilentConsumer(queue)
+  }
+
+  /// Returns whether a queue counts a consumer whose worker does not get the control requests for that queue.
+  func hasSilentConsumer(_ queue: BrokerQueue) -> Bool {
+    queue.reportedConsumers.contains { consumer in
+      let worker = consumer.channel.connection.program
+      let connections = player.broker.openConnections.filter { $0.program === worker && !$0.isSilent }
+      return !connections.flatMap(\.openChannels).flatMap(\.consumers).map(\.queue).contains {
+        $0.name.hasPrefix("\(queue.name).worker.") && world.now - $0.creationTime > Self.minControlQueueAge
+      }
+    }
+  }
+
+  /// Returns the tasks whose worker is no longer a consumer, and was cut off before it could tell a wait about them.
+  func invisibleTasks(in queue: BrokerQueue, for wait: Program) -> [TaskRecord] {
+    queue.unacked.values.compactMap { delivery in
+      guard let connection = delivery.consumer?.channel.connection else { return nil }
+      let isCutOff = connection.isSilent || !connection.isOpenAtClient
+      let isCounted = queue.reportedConsumers.contains { $0.channel.connection === connection }
+      let replyTime = wait.lastReplyTimes[ObjectIdentifier(connection.program)] ?? .zero
+      return isCutOff && !isCounted && replyTime < delivery.deliveryTime ? delivery.message.task : nil
+    }
+  }
+}
