@@ -111,6 +111,16 @@ struct Story: Equatable {
   /// Whether any event deletes a queue.
   var deletesQueue: Bool { events.contains { if case .deleteQueue = $0.action { true } else { false } } }
 
+  /// Whether any event makes requests to a queue hang or fail.
+  var mutesOrBreaksQueue: Bool {
+    events.contains { event in
+      switch event.action {
+      case .muteQueue, .breakQueue: true
+      default: false
+      }
+    }
+  }
+
   /// Returns whether another client holds tasks unacked for at least this time.
   func borrowsTasks(forAtLeast minTime: Time) -> Bool {
     events.contains { if case .borrow(_, _, let time) = $0.action { time >= minTime } else { false } }

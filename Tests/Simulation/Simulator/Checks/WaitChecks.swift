@@ -96,7 +96,10 @@ extension Checks {
     }
     if hasParkedTasks { allowed.insert(ExitCode.tasksFailed) }
     let hasTimedOut = program.time(of: "--timeout").map { world.now - program.startTime >= $0 } ?? false
-    if hasTimedOut || hasSilentWorker(during: program) || hasOutage {
+    // A worker's control queue can be held up by a queue that does not respond, or lost with an internal error.
+    let hasStuckWorker =
+      player.story.mutesOrBreaksQueue && activeQueues(of: program.operands).contains(where: hasSilentConsumer)
+    if hasTimedOut || hasSilentWorker(during: program) || hasStuckWorker || hasOutage {
       allowed.insert(ExitCode.temporaryFailure)
     }
     let wasQueueMissing = program.operands.contains {
