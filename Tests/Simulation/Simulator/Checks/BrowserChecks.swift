@@ -79,7 +79,9 @@ extension Checks {
     let isSelected = source.tasks.map { selectedID == nil || selectedID == "id-\($0)" }
     let taken = source.tasks.indices.filter { isSelected[$0] }.prefix(maxCount)
     let expected = source.tasks.indices.filter { !taken.contains($0) }.map { source.tasks[$0] }
-    if tasks != expected {
+    // A browser that is stopped while it replaces the tasks by copies leaves those copies behind the other tasks.
+    let mayReorder = wasStoppedWhileBrowsing && run.program.publishedCounts[source.name] != nil
+    if mayReorder ? tasks.sorted() != expected.sorted() : tasks != expected {
       world.reportViolation(
         "\(run.program.name) leaves the tasks \(tasks) in \(source.name), and not \(expected)")
     }
