@@ -22,6 +22,23 @@ extension Checks {
     }
   }
 
+  /// Returns whether a retry queue may be missing from the list of queues, and no reply to a wait has implied its name.
+  ///
+  /// A worker lists the queue a moment after the first retry, unless the worker is killed or the broker is slow.
+  func isUnlisted(_ queue: BrokerQueue, for wait: Program) -> Bool {
+    let records = player.broker.queues["workq.queues"]?.ready.filter { $0.readyTime < wait.startTime } ?? []
+    guard queue.name.contains(".retry."),
+      !records.contains(where: { String(decoding: $0.body, as: UTF8.self).contains(queue.name) })
+    else { return false }
+    let programs = player.programs.map(\.program)
+    let knownDelays = programs.filter { wait.lastReplyTimes[ObjectIdentifier($0)] != nil }
+      .map { $0.value(of: "--retry-delay") }
+    return programs.filter { $0.publishedCounts[queue.name] != nil }.allSatisfy { worker in
+      guard let delay = worker.value(of: "--retry-delay") else { return false }
+      return !knownDelays.contains(delay) && (worker.wasKilled || player.broker.isSlow)
+    }
+  }
+
   /// Returns the tasks whose worker is no longer a consumer, and was cut off before it could tell a wait about them.
   func invisibleTasks(in queue: BrokerQueue, for wait: Program) -> [TaskRecord] {
     queue.unacked.values.compactMap { delivery in

@@ -60,7 +60,9 @@ extension Checks {
     guard program.hasSucceeded || program.exitCode == ExitCode.tasksFailed else { return }
     let queues = activeQueues(of: program.operands)
     guard !queues.contains(where: hasMaskedWorker) else { return }
-    let invisibleIDs = queues.flatMap { invisibleTasks(in: $0, for: program) }.map(\.id)
+    let invisibleIDs = queues.flatMap { queue in
+      isUnlisted(queue, for: program) ? queue.tasks : invisibleTasks(in: queue, for: program)
+    }.map(\.id)
     for (task, place) in remainingTasks(of: program) {
       guard task.submitTime < program.startTime, !invisibleIDs.contains(task.id) else { continue }
       world.reportViolation("\(program.name) ends with \(program.exitCode), and task \(task.id) \(place)")
