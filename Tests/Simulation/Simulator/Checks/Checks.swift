@@ -57,8 +57,10 @@ final class Checks {
   private func checkReattachment(of task: TaskRecord, by worker: Program) {
     guard task.copyCount == 1, !task.wasSettledByMistake, !task.isRepeatedCall, !worker.has("--no-ack")
     else { return }
-    // A task that another worker has retried or parked, and an equal task after a deletion, are no redeliveries.
-    let minStartTime = max(task.lastRetryTime, task.lastParkTime ?? .zero, task.lastDeletionTime)
+    // A task that another worker has retried or parked during a run comes back as the next attempt.
+    var minStartTime = max(task.lastRetryTime, task.lastParkTime ?? .zero)
+    // If one of two equal tasks was deleted or acked during a run, the remaining task may be the other one.
+    if task.storyPublishCount > 1 { minStartTime = max(minStartTime, task.lastRemovalTime) }
     if task.runs.contains(where: { $0.program === worker && $0.result == nil && $0.startTime >= minStartTime }) {
       world.reportViolation("task \(task.id) runs twice at the same time in \(worker.name)")
     }

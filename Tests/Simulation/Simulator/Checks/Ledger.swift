@@ -95,8 +95,8 @@ final class TaskRecord {
   private(set) var acceptTime = Time.never
   /// When a worker last published a copy of the task for its next attempt.
   private(set) var lastRetryTime: Time = .zero
-  /// When a copy of the task was last deleted with its queue, or purged.
-  private(set) var lastDeletionTime: Time = .zero
+  /// When a copy of the task last left its queue.
+  private(set) var lastRemovalTime: Time = .zero
   /// When `move` or `retry` last published the task, or another client returned it; nil if none did.
   var returnTime: Time?
   /// Whether a worker has suspected the task of a crash, and has recorded a start in a copy.
@@ -166,7 +166,7 @@ final class TaskRecord {
   func recordRemoval(_ disposition: Disposition) {
     copyCount -= 1
     goneTime = copyCount == 0 ? ledger.world.now : .never
-    if disposition == .deleted { lastDeletionTime = ledger.world.now }
+    lastRemovalTime = ledger.world.now
     if disposition == .deleted || disposition == .dropped || disposition == .expired {
       lossReason = disposition
     }
