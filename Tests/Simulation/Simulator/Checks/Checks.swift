@@ -61,7 +61,8 @@ final class Checks {
     var minStartTime = max(task.lastRetryTime, task.lastParkTime ?? .zero)
     // If one of two equal tasks was deleted or acked during a run, the remaining task may be the other one.
     if task.storyPublishCount > 1 { minStartTime = max(minStartTime, task.lastRemovalTime) }
-    if task.runs.contains(where: { $0.program === worker && $0.result == nil && $0.startTime >= minStartTime }) {
+    if task.runs.contains(where: { $0.program === worker && $0.result == nil && $0.startTime >= minStartTime }
+    ) {
       world.reportViolation("task \(task.id) runs twice at the same time in \(worker.name)")
     }
   }
