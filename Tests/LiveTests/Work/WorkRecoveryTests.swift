@@ -230,6 +230,27 @@ import Testing
     #expect(failed.output.contains("its workers died"), "\(failed.output)")
   }
 
+  /// The crash comes before the worker has published a copy of the first task, which is therefore redelivered, too.
+  @Test(.everyVersion, arguments: ["classic", "quorum"])
+  func `a task that kills its worker at once is parked although a prefetched task is ahead of it`(
+    type: String
+  )
+    throws
+  {
+    try Peer.declare(queue, #"{"x-queue-type": "\#(type)"}"#)
+    try publish(["failing", "deadly"], to: queue)
+    let script = "read -r t; [ $t = deadly ] && kill -9 $PPID; exit 1"
+    var crashCount = 0
+    while crashCount < 40,
+      try worker(queue, ["--drain", "--prefetch", "2"], script: script).run().status == 137
+    {
+      crashCount += 1
+    }
+    #expect(crashCount < 40)
+    let parked = try drain("\(queue).failed", usesGet: false)
+    #expect(parked.map(\.text).contains("deadly"))
+  }
+
   /// A classic queue has no delivery count, so each worker records the starts of tasks that a dead worker held.
   @Test func `a task that kills its workers is parked while several of them work on a classic queue`() throws
   {

@@ -12,6 +12,10 @@ internal import SystemSupport
 /// 2. Tasks with one recorded start run side by side, because most of them are innocent. Once such a task is
 ///    redelivered again, they run isolated from each other for a minute, so that the next crash counts against only one
 ///    of them.
+///
+/// The poison message may also be a redelivered task that the first rule leaves out. If that task crashed each worker
+/// before the replacements of the tasks ahead of it were complete, it would never become the first, and those tasks
+/// would multiply. So a worker lets redelivered tasks wait for its first replacements (`firstReplacementDeadline`).
 struct PoisonDetector: ~Copyable {
   enum Finding {
     case harmless
@@ -29,6 +33,8 @@ struct PoisonDetector: ~Copyable {
   private static let simultaneousStartWindow: Duration = .seconds(1)
   /// How long an isolated run keeps the next one from starting; a poison message usually crashes its worker sooner.
   private static let isolationDuration: Duration = .seconds(10)
+  /// How long the first replacements may hold up other redelivered tasks; an alarm can block a copy for much longer.
+  private static let maxWaitForFirstReplacements: Duration = .seconds(2)
 
   private let timer: LoopTimer
   private let concurrency: Int
@@ -37,6 +43,8 @@ struct PoisonDetector: ~Copyable {
   private var recentStarts: [RecordedStart] = []
   /// Until when even a task with only one recorded start runs isolated.
   private var heightenedSuspicionDeadline: Instant = .past
+  /// Until when redelivered tasks wait for pending replacements; nil until this worker has suspected a task.
+  private(set) var firstReplacementDeadline: Instant?
   private weak var lastIsolatedTask: HeldTask?
   /// The last task to start that was redelivered or had a recorded start.
   private weak var lastSuspectedTask: HeldTask?
@@ -87,6 +95,8 @@ struct PoisonDetector: ~Copyable {
   ///
   /// - Returns: The number of starts that the task's replacement records.
   mutating func recordStart(of history: DeliveryHistory, runningCount: Int) -> Int {
+    firstReplacementDeadline =
+      firstReplacementDeadline ?? timer.currentTime() + Self.maxWaitForFirstReplacements
     let isFirst = history.recordedStarts == 0
     let similarStartCount = recentStarts.count { $0.isFirst == isFirst }
     let mayHaveBeenRunning: Bool
