@@ -225,7 +225,9 @@ final class Player {
   }
 
   private func send(_ signal: Int32, to run: ProgramRun) {
-    run.signalCount += 1
+    // A worker that waits for the broker at its exit says that one more signal will stop it, even if it has had none.
+    let isClosing = run.program.errorLines.last?.contains("to confirm the last results") == true
+    run.signalCount = max(run.signalCount + 1, isClosing ? 2 : 1)
     run.firstSignalTime = min(run.firstSignalTime, world.now)
     // A second signal makes a worker stop its running tasks, which then run again.
     if run.signalCount > 1 { hasFaults = true }
