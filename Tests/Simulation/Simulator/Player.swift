@@ -10,6 +10,7 @@ final class Player {
   /// A service that is killed this often is reported, and is not restarted.
   private static let maxServiceDeaths = 100
   private static let maxCleanUpWorkers = 20
+  private static let maxSlowFlushes: Int = 3
 
   let story: Story
   let world: World
@@ -111,13 +112,7 @@ final class Player {
   private func cleanUp() {
     isCleaningUp = true
     broker.recover()
-    if programs.contains(where: { $0.program.has("--spool") }) {
-      perform(.run("flush", isService: false, arguments: ["publish", "--flush-spool"], input: nil))
-      waitForExits()
-      if let flush = programs.last?.program, !flush.hasSucceeded {
-        world.reportViolation("what is stored cannot be sent: \(flush.errorText)")
-      }
-    }
+    if programs.contains(where: { $0.program.has("--spool") }) { flushSpool() }
     let names = workQueues
     guard let first = names.first, programs.contains(where: \.isWorker) else { return }
     var arguments = ["work", "-q", first]
@@ -131,6 +126,16 @@ final class Player {
       if hasRemainingTasks { world.run(until: world.now + .seconds(3600)) }
     }
     if hasRemainingTasks { world.reportViolation("tasks are left") }
+  }
+
+  /// Flushes the spool, and tries again, as cron would, if the broker is so slow that a request may time out.
+  private func flushSpool() {
+    for _ in 0..<(broker.isSlow ? Self.maxSlowFlushes : 1) {
+      perform(.run("flush", isService: false, arguments: ["publish", "--flush-spool"], input: nil))
+      waitForExits()
+      if programs.last?.program.hasSucceeded == true { return }
+    }
+    world.reportViolation("what is stored cannot be sent: \(programs.last?.program.errorText ?? "")")
   }
 
   /// Whether a task is left in any queue other than a failed queue, the queue of `--then` and an exclusive queue.
