@@ -1,4 +1,4 @@
-# An alarm blocks the copy of a task that is suspected of a crash. Other redelivered tasks wait for it for only two seconds.
+# An alarm blocks the copy of a task that is suspected of a crash. The other redelivered tasks do not wait for that copy.
 RabbitMQ 4.0.5
 0 queue q classic
 0 tasks 0-0 for q: 100
@@ -7,5 +7,4 @@ RabbitMQ 4.0.5
 1 kill worker
 3 kill worker
 3.5 alarm for 300
-5.9 tasks 1-9 have started 0 times
-7.5 tasks 4-9 are done once
+5 tasks 1-9 are done once

@@ -15,7 +15,7 @@ internal import SystemSupport
 ///
 /// The poison message may also be a redelivered task that the first rule leaves out. If that task crashed each worker
 /// before the replacements of the tasks ahead of it were complete, it would never become the first, and those tasks
-/// would multiply. So a worker lets redelivered tasks wait for its first replacements (`firstReplacementDeadline`).
+/// would multiply. So a worker lets redelivered tasks wait for its first replacements (`holdBack(whileReplacing:)`).
 struct PoisonDetector: ~Copyable {
   enum Finding {
     case harmless
@@ -24,7 +24,7 @@ struct PoisonDetector: ~Copyable {
   }
 
   private struct RecordedStart {
-    let time: Instant
+    var time: Instant
     /// Whether the task had no recorded start before.
     let isFirst: Bool
   }
@@ -33,7 +33,7 @@ struct PoisonDetector: ~Copyable {
   private static let simultaneousStartWindow: Duration = .seconds(1)
   /// How long an isolated run keeps the next one from starting; a poison message usually crashes its worker sooner.
   private static let isolationDuration: Duration = .seconds(10)
-  /// How long the first replacements may hold up other redelivered tasks; an alarm can block a copy for much longer.
+  /// How long the first replacements may hold up other redelivered tasks; a stalled queue can take much longer.
   private static let maxWaitForFirstReplacements: Duration = .seconds(2)
 
   private let timer: LoopTimer
@@ -44,7 +44,9 @@ struct PoisonDetector: ~Copyable {
   /// Until when even a task with only one recorded start runs isolated.
   private var heightenedSuspicionDeadline: Instant = .past
   /// Until when redelivered tasks wait for pending replacements; nil until this worker has suspected a task.
-  private(set) var firstReplacementDeadline: Instant?
+  private var firstReplacementDeadline: Instant?
+  /// Whether the last task that was examined waits for pending replacements.
+  private var isHoldingBack: Bool = false
   private weak var lastIsolatedTask: HeldTask?
   /// The last task to start that was redelivered or had a recorded start.
   private weak var lastSuspectedTask: HeldTask?
@@ -71,6 +73,9 @@ struct PoisonDetector: ~Copyable {
   /// A classic queue does not count redeliveries. There, a redelivered task is suspicious only shortly after a worker
   /// on this machine has crashed, and in each second only as many tasks as one worker runs at a time.
   mutating func screen(_ task: HeldTask, runningCount: Int) -> Finding {
+    // No task has started during the wait, so the time that it took must not make further tasks suspects.
+    if isHoldingBack { for index in recentStarts.indices { recentStarts[index].time = timer.currentTime() } }
+    isHoldingBack = false
     recentStarts.removeAll { [timer] in $0.time + Self.simultaneousStartWindow <= timer.currentTime() }
     let history = task.history
     if history.recordedStarts > 0, history.isRedelivered {
@@ -112,6 +117,13 @@ struct PoisonDetector: ~Copyable {
     guard mayHaveBeenRunning else { return history.recordedStarts }
     recentStarts.append(RecordedStart(time: timer.currentTime(), isFirst: isFirst))
     return history.recordedStarts + 1
+  }
+
+  /// Decides whether the redelivered task that was just examined waits, because a crash would undo the first replacements.
+  mutating func holdBack(whileReplacing isReplacing: Bool) -> Bool {
+    guard let firstReplacementDeadline, isReplacing else { return false }
+    isHoldingBack = !timer.isDueOrSchedule(firstReplacementDeadline)
+    return isHoldingBack
   }
 
   /// Returns whether a task must not start shortly after another task with recorded starts.

@@ -242,7 +242,11 @@ final class TaskScheduler {
       }
       let mayBePoison = task.history.recordedStarts > 0
       if mayBePoison, hasPendingBarrier || !mayStartPossiblePoison(task) { break }
-      if task.history.isRedelivered, awaitsFirstReplacements(hasPendingBarrier: hasPendingBarrier) { break }
+      // A copy that an alarm blocks is not worth waiting for.
+      var isReplacing: Bool {
+        hasPendingBarrier || (settler.hasPublishBeforeRun && !settler.publisher.isBlocked)
+      }
+      if task.history.isRedelivered, poisonDetector.holdBack(whileReplacing: isReplacing) { break }
       run(task, plan: plan)
     }
     runner.dispatch()
@@ -257,14 +261,6 @@ final class TaskScheduler {
     guard !settler.hasPublishBeforeRun else { return false }
     return !poisonDetector.mustRunIsolated(task)
       || environment.timer.isDueOrSchedule(poisonDetector.nextIsolatedRunTime)
-  }
-
-  /// Returns whether redelivered tasks must wait, because a crash would now undo this worker's first replacements.
-  private func awaitsFirstReplacements(hasPendingBarrier: Bool) -> Bool {
-    guard let deadline = poisonDetector.firstReplacementDeadline,
-      hasPendingBarrier || settler.hasPublishBeforeRun
-    else { return false }
-    return !environment.timer.isDueOrSchedule(deadline)
   }
 
   /// Plans the run of a task, and has the poison detector record its start if it is suspicious.
