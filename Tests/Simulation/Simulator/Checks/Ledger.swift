@@ -124,6 +124,8 @@ final class TaskRecord {
   /// The number of additional successful runs that faults explain.
   private(set) var allowedReruns = 0
   private var lastFaultTime = Time(nanoseconds: -1)
+  /// How often the last fault has hit a copy of the task.
+  private var hitCount: Int = 0
 
   init(id: Int, behaviour: TaskBehaviour, ledger: Ledger) {
     self.id = id
@@ -181,10 +183,11 @@ final class TaskRecord {
 
   /// Allows one more run, because the task's connection, channel or consumer has ended, or a confirm was lost.
   ///
-  /// A fault counts once, however many copies of the task it hits. The exception is `--on-failure requeue`, with
+  /// A fault counts once for each equal task, however many copies it hits. The exception is `--on-failure requeue`, with
   /// which a task that fails at once has several copies while the broker confirms slowly, and each copy may run.
   func allowRerun(forFaultAt time: Time) {
-    guard time - lastFaultTime > Self.sameFaultWindow else { return }
+    hitCount = time - lastFaultTime > Self.sameFaultWindow ? 1 : hitCount + 1
+    guard hitCount <= max(1, storyPublishCount) else { return }
     allowedReruns += ledger.requeuesFailures ? max(1, copyCount) : 1
     lastFaultTime = time
   }
