@@ -39,6 +39,12 @@ extension Checks {
     }
   }
 
+  /// Returns whether the broker has delivered completions on a connection that no longer reaches its publisher.
+  func hasStrandedCompletions(for publisher: Program) -> Bool {
+    player.broker.connections.filter { $0.program === publisher && $0.unreachableSince != nil }
+      .flatMap(\.openChannels).flatMap(\.unacked).contains(where: \.queue.holdsCompletions)
+  }
+
   /// Returns the tasks whose worker is no longer a consumer, and was cut off before it could tell a wait about them.
   func invisibleTasks(in queue: BrokerQueue, for wait: Program) -> [TaskRecord] {
     queue.unacked.values.compactMap { delivery in

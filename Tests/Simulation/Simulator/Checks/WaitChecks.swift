@@ -224,7 +224,8 @@ extension Checks {
     let hasBlindSpot = activeQueues(of: [program.workQueue]).contains {
       hasMaskedWorker($0) || !invisibleTasks(in: $0, for: program).isEmpty
     }
-    if hasWaitedInVain || (line.contains("lost: ") && !mayBeBorrowed && !hasBlindSpot) {
+    let mayBeHidden = mayBeBorrowed || hasBlindSpot || hasStrandedCompletions(for: program)
+    if hasWaitedInVain || (line.contains("lost: ") && !mayBeHidden) {
       world.reportViolation("\(program.name) has missed a completion: \(line)")
     }
   }
