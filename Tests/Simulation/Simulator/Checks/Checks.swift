@@ -59,8 +59,9 @@ final class Checks {
     else { return }
     // A task that another worker has retried or parked during a run comes back as the next attempt.
     var minStartTime = max(task.lastRetryTime, task.lastParkTime ?? .zero)
-    // If one of two equal tasks was deleted or acked during a run, the remaining task may be the other one.
-    if task.storyPublishCount > 1 { minStartTime = max(minStartTime, task.lastRemovalTime) }
+    // If the task was deleted or acked during a run, the delivery may be an equal task, or one that was sent again.
+    let mayBeOtherTask = task.storyPublishCount > 1 || task.goneTime != .never
+    if mayBeOtherTask { minStartTime = max(minStartTime, task.lastRemovalTime) }
     if task.runs.contains(where: { $0.program === worker && $0.result == nil && $0.startTime >= minStartTime }
     ) {
       world.reportViolation("task \(task.id) runs twice at the same time in \(worker.name)")
