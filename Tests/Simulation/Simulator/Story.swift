@@ -112,10 +112,10 @@ struct Story: Equatable {
   var deletesQueue: Bool { events.contains { if case .deleteQueue = $0.action { true } else { false } } }
 
   /// Whether any event makes requests to a queue hang or fail.
-  var mutesOrBreaksQueue: Bool {
+  var disruptsQueue: Bool {
     events.contains { event in
       switch event.action {
-      case .muteQueue, .breakQueue: true
+      case .stopQueue, .muteQueue, .breakQueue: true
       default: false
       }
     }

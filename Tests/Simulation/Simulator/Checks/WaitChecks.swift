@@ -100,7 +100,7 @@ extension Checks {
     let hasTimedOut = program.time(of: "--timeout").map { world.now - program.startTime >= $0 } ?? false
     // A worker's control queue can be held up by a queue that does not respond, or lost with an internal error.
     let hasStuckWorker =
-      player.story.mutesOrBreaksQueue && activeQueues(of: program.operands).contains(where: hasSilentConsumer)
+      player.story.disruptsQueue && activeQueues(of: program.operands).contains(where: hasSilentConsumer)
     if hasTimedOut || hasSilentWorker(during: program) || hasStuckWorker || hasOutage {
       allowed.insert(ExitCode.temporaryFailure)
     }
@@ -130,7 +130,8 @@ extension Checks {
     limit = limit + maxTime(ofPackets: Self.packetsOfSearches)
     if hasSilentWorker(during: program) { limit = limit + Self.maxSilence }
     let hasRetryQueues = activeQueues(of: program.operands).contains { !program.operands.contains($0.name) }
-    if hasOutage, hasRetryQueues { limit = limit + Self.maxTimeForHiddenRetries }
+    let mayHideRetries = hasRetryQueues && (hasOutage || player.story.disruptsQueue)
+    if mayHideRetries { limit = limit + Self.maxTimeForHiddenRetries }
     if idleTime > limit, !player.broker.isSlow {
       world.reportViolation("\(program.name) still waits \(idleTime.text) s after the last task")
     }
