@@ -49,7 +49,7 @@ extension Checks {
   func invisibleTasks(in queue: BrokerQueue, for wait: Program) -> [TaskRecord] {
     queue.unacked.values.compactMap { delivery in
       guard let connection = delivery.consumer?.channel.connection else { return nil }
-      let isCutOff = connection.isSilent || !connection.isOpenAtClient
+      let isCutOff = connection.isSilent || !connection.isOpenAtClient || player.broker.isSlow
       let isCounted = queue.reportedConsumers.contains { $0.channel.connection === connection }
       let replyTime = wait.lastReplyTimes[ObjectIdentifier(connection.program)] ?? .zero
       return isCutOff && !isCounted && replyTime < delivery.deliveryTime ? delivery.message.task : nil
