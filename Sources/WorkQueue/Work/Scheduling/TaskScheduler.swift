@@ -243,9 +243,7 @@ final class TaskScheduler {
       let mayBePoison = task.history.recordedStarts > 0
       if mayBePoison, hasPendingBarrier || !mayStartPossiblePoison(task) { break }
       // A copy that an alarm blocks is not worth waiting for.
-      var isReplacing: Bool {
-        hasPendingBarrier || (settler.hasPublishBeforeRun && !settler.publisher.isBlocked)
-      }
+      var isReplacing: Bool { hasPendingBarrier || (settler.hasPublishBeforeRun && !settler.isBlocked) }
       if task.history.isRedelivered, poisonDetector.holdBack(whileReplacing: isReplacing) { break }
       run(task, plan: plan)
     }

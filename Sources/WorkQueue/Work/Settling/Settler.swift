@@ -366,6 +366,8 @@ final class Settler {
 
   /// Whether the run of a task waits for a publish.
   var hasPublishBeforeRun: Bool { publishesBeforeRun.contains(where: \.isAwaited) }
+  /// Whether an alarm blocks the worker's publishes.
+  var isBlocked: Bool { publisher.isBlocked }
 
   /// Sends the pending publishes, and continues the plans of those that were confirmed, have failed or have timed out.
   func advancePublishes() {
