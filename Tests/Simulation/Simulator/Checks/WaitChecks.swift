@@ -80,6 +80,11 @@ extension Checks {
         guard let holder = delivery.program, holder.isWorker, let task = delivery.message.task else {
           continue
         }
+        // A worker no longer reports a task whose ack is on its way, which a latency spike can hold up for long.
+        let isDone = task.runs.contains {
+          $0.program === holder && $0.startTime >= delivery.deliveryTime && $0.isCertainSuccess
+        }
+        if isDone, player.broker.isSlow, !holder.publishesOutput { continue }
         remaining.append((task, "is held by \(holder.name)"))
       }
     }
