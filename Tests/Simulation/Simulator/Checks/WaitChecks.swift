@@ -104,8 +104,8 @@ extension Checks {
     if hasParkedTasks { allowed.insert(ExitCode.tasksFailed) }
     let hasTimedOut = program.time(of: "--timeout").map { world.now - program.startTime >= $0 } ?? false
     // A worker's control queue can be held up by a queue that does not respond, or lost with an internal error.
-    let hasStuckWorker =
-      player.story.disruptsQueue && activeQueues(of: program.operands).contains(where: hasSilentConsumer)
+    let mayBeStuck = player.story.disruptsQueue || player.story.deletesQueue
+    let hasStuckWorker = mayBeStuck && activeQueues(of: program.operands).contains(where: hasSilentConsumer)
     if hasTimedOut || hasSilentWorker(during: program) || hasStuckWorker || hasOutage {
       allowed.insert(ExitCode.temporaryFailure)
     }
