@@ -12,8 +12,8 @@ extension Checks {
     let ownRun = endedRuns.last { $0.program === worker }
     if let index = task.confirmedCopies.lastIndex(where: { $0.publisher === worker }) {
       let copy = task.confirmedCopies.remove(at: index)
-      // A copy after a run is that run's retry, and one ack ends both. An earlier copy has replaced another delivery.
-      if let ownRun, ownRun.endTime <= copy.arrivalTime { ownRun.isAcked = true }
+      // A copy after a failed run is that run's retry, and one ack ends both. Other copies replace other deliveries.
+      if let ownRun, !ownRun.isCertainSuccess, ownRun.endTime <= copy.arrivalTime { ownRun.isAcked = true }
     } else if let ownRun {
       ownRun.isAcked = true
     } else if let run = endedRuns.last(where: {
