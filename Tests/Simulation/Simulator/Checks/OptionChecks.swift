@@ -92,10 +92,12 @@ extension Checks {
   /// Checks what can only be seen at the moment when a program ends.
   func checkExit(_ run: Player.ProgramRun) {
     let program = run.program
-    if program.hasSucceeded {
+    let sourceQueue = run.source.flatMap { player.broker.queues[$0.name] }
+    let isRequeuing = sourceQueue?.unacked.values.contains { $0.program === program } ?? false
+    if program.hasSucceeded, !isRequeuing {
       checkSource(run)
     } else {
-      // If a signal has ended the program, the broker notices that, and requeues its deliveries, only later.
+      // The broker needs a moment to notice that a signal has ended the program, and a quorum queue to store a nack.
       world.schedule(after: .seconds(1)) { [self] in checkSource(run) }
     }
     if program.subcommand == "wait" { checkWait(run) }
