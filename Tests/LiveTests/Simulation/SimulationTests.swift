@@ -9,11 +9,22 @@ struct SimulationTests {
 
   private static let stories = TestEnvironment.fileNames(in: directory)
 
-  /// Each stored story reproduces a bug that was fixed.
+  /// Each stored story reproduces a bug that was fixed, or a false alarm of a rule.
   ///
   /// Each story is a separate test case, so that it has its own limit of processor time.
   @Test(.slow, arguments: stories) func `a saved story breaks no rule`(name: String) throws {
     try play(name)
+  }
+
+  /// If one of these stories passes, move it to `Stories`, and remove its line from "Limits" in the README.
+  @Test(
+    .slow,
+    arguments: [("long-tasks-blamed-first", "has killed"), ("late-count-after-clog", "woken by chance")])
+  func `a known limit still breaks its rule`(name: String, violation: String) throws {
+    let path = "\(TestEnvironment.repository)/Tests/Simulation/Limits/\(name).story"
+    let result = try runSimulator(["stories", path])
+    #expect(result.status == 1)
+    #expect(result.output.contains(violation))
   }
 
   @Test func `long tasks start once through outages`() throws { try play("claimed-through-outages.story") }
