@@ -52,7 +52,11 @@ extension Checks {
       let isCutOff = connection.isSilent || !connection.isOpenAtClient || player.broker.isSlow
       let isCounted = queue.reportedConsumers.contains { $0.channel.connection === connection }
       let replyTime = wait.lastReplyTimes[ObjectIdentifier(connection.program)] ?? .zero
-      return isCutOff && !isCounted && replyTime < delivery.deliveryTime ? delivery.message.task : nil
+      // A worker that replies on a new connection knows nothing of the deliveries that its old connection has lost.
+      let isLostOnTheWay =
+        connection.unreachableSince != nil && delivery.deliveryTime > connection.deliveredUntil
+      let isUnreported = replyTime < delivery.deliveryTime || isLostOnTheWay
+      return isCutOff && !isCounted && isUnreported ? delivery.message.task : nil
     }
   }
 }
