@@ -111,6 +111,11 @@ struct Story: Equatable {
   /// Whether any event deletes a queue.
   var deletesQueue: Bool { events.contains { if case .deleteQueue = $0.action { true } else { false } } }
 
+  /// Returns whether any event closes a channel of a program, as the consumer timeout does.
+  func closesChannel(of program: Program) -> Bool {
+    events.contains { $0.action == .closeChannel(program.name) }
+  }
+
   /// Whether any event makes requests to a queue hang or fail.
   var disruptsQueue: Bool {
     events.contains { event in

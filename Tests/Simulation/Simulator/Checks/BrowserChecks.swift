@@ -54,7 +54,9 @@ extension Checks {
     guard let source = run.source, program.fatalSignal == nil else { return }
     var allowed: Set<Int32> = player.hasFaults ? ExitCode.allowedWithFaults : [ExitCode.ok]
     if player.hasFaults, source.target != nil { allowed.insert(ExitCode.partiallyPublished) }
-    if source.isMissing || player.story.deletesQueue { allowed.insert(ExitCode.configuration) }
+    if source.isMissing || player.story.deletesQueue || player.story.closesChannel(of: program) {
+      allowed.insert(ExitCode.configuration)
+    }
     if run.signalCount == 0 { checkExitCode(of: program, allowed: allowed, quotesLastError: true) }
     guard let target = source.target else { return }
     let reported = String(decoding: program.output, as: UTF8.self).matches(of: #/: (\d+) moved/#)

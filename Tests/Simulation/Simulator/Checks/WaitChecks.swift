@@ -184,9 +184,7 @@ extension Checks {
       allowed.formIntersection([ExitCode.ok, ExitCode.tasksFailed])
     }
     // A consumer timeout on the queue of completions ends the wait, while the tasks continue.
-    if player.story.events.contains(where: { $0.action == .closeChannel(program.name) }) {
-      allowed.insert(ExitCode.configuration)
-    }
+    if player.story.closesChannel(of: program) { allowed.insert(ExitCode.configuration) }
     checkExitCode(of: program, allowed: allowed, quotesLastError: true)
     checkCompletions(of: tasks, awaitedBy: program)
   }
