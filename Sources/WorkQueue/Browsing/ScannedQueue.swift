@@ -61,7 +61,10 @@ struct ScannedQueue {
         returnedCount = Int(status.readyCount) - otherCount
         deadline = .after(Self.requeueTimeout)
       }
-      if returnedCount >= taskCount { return .complete }
+      // A quorum queue counts a cancelled consumer until its last acks are on the disk. Without a requeue behind these acks,
+      // a script's next command could take that consumer for a worker (`MoveFaultTests`).
+      let mayCountOwnConsumer = taskCount == 0 && !hasOtherConsumers && status.consumerCount > 0
+      if returnedCount >= taskCount, !mayCountOwnConsumer { return .complete }
       // Beside workers, the count never shows all tasks.
       if hasOtherConsumers, !isRising, 2 * returnedCount >= taskCount { return .complete }
       if hasOtherConsumers || status.consumerCount > 0 {

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Tests a move that a signal interrupts; `NetworkFaultTests` covers lost connections.
+/// Tests a move that a signal interrupts, or that a slow disk holds up; `NetworkFaultTests` covers lost connections.
 @Suite(.live) struct MoveFaultTests {
   private func fill(_ queue: String, _ count: Int, at broker: Broker = .shared) throws {
     try publish((0..<count).map(String.init), to: queue, at: broker)
@@ -40,6 +40,26 @@ import Testing
     #expect(!left.isEmpty)
     #expect(left == left.sorted { Int($0) ?? 0 < Int($1) ?? 0 })
     #expect(end.error.contains("stopped: moved \(moved.count), the others"), "\(end.error)")
+  }
+
+  /// The recipes that delete a queue after a move first check that the queue has no consumer.
+  @Test(.everyVersion, arguments: ["quorum", "classic"])
+  func `a finished move is not counted as a consumer, even on a slow disk`(type: String) throws {
+    let broker = try DisposableBroker.get()
+    let source = freshQueue()
+    let target = freshQueue()
+    try Program.workq("declare", source, target, "--type", type).at(broker).succeed()
+    try fill(source, 3, at: broker)
+    // The log of the quorum queues is written only ten times a second, until this process gets a message.
+    try broker.evaluate(
+      """
+      register(slow_disk, spawn(fun Stall() -> sys:suspend(ra_log_wal), timer:sleep(100), sys:resume(ra_log_wal),
+        receive stop -> ok after 1 -> Stall() end end))
+      """)
+    let script = #""$0" move "$1" "$2" && "$0" declare --check "$1""#
+    let result = try shell(script, source, target, at: broker).run()
+    try broker.evaluate("slow_disk ! stop")
+    #expect(result.outputLines.last == "\(source): 0 waiting, 0 consumers", "\(result.error)")
   }
 
   /// Up to RabbitMQ 4.2, the move receives no task before the alarm ends.
