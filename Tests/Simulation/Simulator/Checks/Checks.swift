@@ -103,7 +103,8 @@ final class Checks {
     // A task is not done as long as its output may be waiting to be published.
     if wasCancelled || last.program.publishesOutput {
       task.allowRerun(forFaultAt: world.now)
-    } else if !hasTwins {
+    } else if !hasTwins, !last.isAcked {
+      // A run with an ack was that of another copy, which has left the queue.
       world.reportViolation("task \(task.id) is done, and returns to its queue")
     }
   }
