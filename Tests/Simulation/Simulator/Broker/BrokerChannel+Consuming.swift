@@ -135,7 +135,7 @@ extension BrokerChannel {
       let delivery = affectedDelivery(insteadOf: intended)
       if delivery !== intended {
         world.log("a settlement is taken for that of task \(delivery.message)")
-        delivery.message.task?.allowRerun(forFaultAt: world.now)
+        delivery.message.task?.allowRerun(forFaultAt: world.now, in: connection.program)
         delivery.message.task?.wasSettledByMistake = true
       }
       guard delivery.queue.holds(delivery) else { continue }

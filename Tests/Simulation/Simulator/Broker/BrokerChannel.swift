@@ -262,21 +262,21 @@ final class BrokerChannel: CustomStringConvertible {
     unacked = []
     transaction = nil
     let closeTime = world.now
-    let isWorker = connection.program.isWorker
+    let program = connection.program
     for task in confirms.tasksInDoubt(since: connection.deliveredUntil) {
-      task.allowRerun(forFaultAt: closeTime)
+      task.allowRerun(forFaultAt: closeTime, in: program)
     }
     // A caller may publish a call again if its reply has not certainly arrived.
     for call in calls.values where call.replyTime >= connection.deliveredUntil {
-      call.task.allowRerun(forFaultAt: closeTime)
+      call.task.allowRerun(forFaultAt: closeTime, in: program)
     }
     calls = [:]
     world.schedule(after: random.nextTime(in: Self.releaseDelay)) {
       var queues: [BrokerQueue] = []
       for delivery in deliveries where delivery.queue.holds(delivery) {
         // Only a worker runs tasks, so another program causes a second run only if it has published a copy.
-        if let task = delivery.message.task, isWorker || task.copyCount > 1 || task.successCount > 0 {
-          task.allowRerun(forFaultAt: closeTime)
+        if let task = delivery.message.task, program.isWorker || task.copyCount > 1 || task.successCount > 0 {
+          task.allowRerun(forFaultAt: closeTime, in: program)
         }
         delivery.queue.requeue(delivery, cause: .channelClosed)
         if !queues.contains(where: { $0 === delivery.queue }) { queues.append(delivery.queue) }

@@ -415,7 +415,9 @@ final class BrokerQueue {
       }
     }
     consumers = []
-    for delivery in unacked.values { delivery.message.task?.allowRerun(forFaultAt: broker.world.now) }
+    for delivery in unacked.values {
+      delivery.message.task?.allowRerun(forFaultAt: broker.world.now, in: delivery.program)
+    }
   }
 
   /// Removes all consumers without sending them `basic.cancel`.

@@ -102,7 +102,7 @@ final class Checks {
     let wasCancelled = delivery.queue.lastCancelTime.map { $0 >= delivery.deliveryTime } ?? false
     // A task is not done as long as its output may be waiting to be published.
     if wasCancelled || last.program.publishesOutput {
-      task.allowRerun(forFaultAt: world.now)
+      task.allowRerun(forFaultAt: world.now, in: delivery.program)
     } else if !hasTwins, !last.isAcked {
       // A run with an ack was that of another copy, which has left the queue.
       world.reportViolation("task \(task.id) is done, and returns to its queue")

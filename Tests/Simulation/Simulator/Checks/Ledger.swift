@@ -123,9 +123,8 @@ final class TaskRecord {
   var wasSettledByMistake = false
   /// The number of additional successful runs that faults explain.
   private(set) var allowedReruns = 0
-  private var lastFaultTime = Time(nanoseconds: -1)
-  /// How often the last fault has hit a copy of the task.
-  private var hitCount: Int = 0
+  /// For each program, when a fault last counted, and how often that fault has hit a copy of the task.
+  private var lastFaults: [ObjectIdentifier?: (time: Time, hitCount: Int)] = [:]
 
   init(id: Int, behaviour: TaskBehaviour, ledger: Ledger) {
     self.id = id
@@ -183,12 +182,13 @@ final class TaskRecord {
 
   /// Allows one more run, because the task's connection, channel or consumer has ended, or a confirm was lost.
   ///
-  /// A fault counts once for each equal task, however many copies it hits. The exception is `--on-failure requeue`, with
-  /// which a task that fails at once has several copies while the broker confirms slowly, and each copy may run.
-  func allowRerun(forFaultAt time: Time) {
-    hitCount = time - lastFaultTime > Self.sameFaultWindow ? 1 : hitCount + 1
-    guard hitCount <= max(1, storyPublishCount) else { return }
+  /// In each program, a fault counts once for each equal task, however many copies it hits. The exception is `--on-failure
+  /// requeue`, with which a task that fails at once has several copies while the broker confirms slowly, and each copy may run.
+  func allowRerun(forFaultAt time: Time, in program: Program?) {
+    let key = program.map(ObjectIdentifier.init)
+    let earlierHitCount = lastFaults[key].map { time - $0.time > Self.sameFaultWindow ? 0 : $0.hitCount } ?? 0
+    guard earlierHitCount < max(1, storyPublishCount) else { return }
     allowedReruns += ledger.requeuesFailures ? max(1, copyCount) : 1
-    lastFaultTime = time
+    lastFaults[key] = (time, earlierHitCount + 1)
   }
 }
