@@ -258,6 +258,7 @@ package final class QueueBrowser {
     try lock.release(on: sourceConnection)
     outbox.disconnect()
     completions.finish(within: Self.completionTimeout)
+    if exitReason == nil, summary.movedCount > 0 { scan.scannedQueue.waitUntilOwnConsumersAreGone() }
     return .finished
   }
 

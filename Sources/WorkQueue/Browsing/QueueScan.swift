@@ -145,7 +145,7 @@ struct QueueScan {
   /// The start of a timeout, which bytes on the connection postpone because a large body arrives in many frames.
   private var lastProgressTime: Instant { max(lastActivityTime, connection.lastProgressAt) }
   private var rpcTimeout: Duration { connection.options.rpcTimeout }
-  private var scannedQueue: ScannedQueue {
+  var scannedQueue: ScannedQueue {
     ScannedQueue(name: queue, hasOtherConsumers: hasOtherConsumers, connection: connection)
   }
   private var averageByteCount: Int { max(1, receivedByteCount / max(1, receivedCount)) }

@@ -38,6 +38,21 @@ struct ScannedQueue {
     }
   }
 
+  /// Waits briefly until the queue counts no consumer, so that a script's next command does not take the scan for a worker.
+  ///
+  /// A quorum queue counts a cancelled consumer until its last acks are on the disk (`MoveFaultTests`). An error only ends
+  /// the wait, because the scan's work is complete.
+  func waitUntilOwnConsumersAreGone() {
+    guard !hasOtherConsumers else { return }
+    let deadline = Instant.after(Self.timeoutWithNewConsumers)
+    var backoff = Backoff(from: .milliseconds(2), to: .milliseconds(20))
+    while let status = try? connection.status(ofQueue: name, retryTimeout: Self.timeoutWithNewConsumers),
+      status.consumerCount > 0, !deadline.hasPassed
+    {
+      EventLoop.wait(for: [], until: .after(backoff.nextDelay(jitter: 1)))
+    }
+  }
+
   /// Calls `send`, which requeues `taskCount` tasks, and waits until the queue has them.
   func requeue(taskCount: Int, by send: () throws(AMQPError) -> Void) throws(AMQPError) -> RequeueResult {
     let readyCount = taskCount > 0 ? try fetchStatus()?.readyCount : nil
@@ -61,10 +76,7 @@ struct ScannedQueue {
         returnedCount = Int(status.readyCount) - otherCount
         deadline = .after(Self.requeueTimeout)
       }
-      // A quorum queue counts a cancelled consumer until its last acks are on the disk. Without a requeue behind these acks,
-      // a script's next command could take that consumer for a worker (`MoveFaultTests`).
-      let mayCountOwnConsumer = taskCount == 0 && !hasOtherConsumers && status.consumerCount > 0
-      if returnedCount >= taskCount, !mayCountOwnConsumer { return .complete }
+      if returnedCount >= taskCount { return .complete }
       // Beside workers, the count never shows all tasks.
       if hasOtherConsumers, !isRising, 2 * returnedCount >= taskCount { return .complete }
       if hasOtherConsumers || status.consumerCount > 0 {
