@@ -38,6 +38,8 @@ struct PoisonDetector: ~Copyable {
 
   private let timer: LoopTimer
   private let concurrency: Int
+  /// `maxWaitForFirstReplacements`, or less if that would use up a short `--max-time`.
+  private let waitForFirstReplacements: Duration
   private let maxTasksPerProcess: Int
   /// The starts that this worker has recorded within the last `simultaneousStartWindow`.
   private var recentStarts: [RecordedStart] = []
@@ -54,6 +56,8 @@ struct PoisonDetector: ~Copyable {
   init(options: Worker.Options, timer: LoopTimer) {
     self.timer = timer
     concurrency = options.concurrency
+    let halfMaxTime = options.limits.maxTime.map { $0 / 2 } ?? Self.maxWaitForFirstReplacements
+    waitForFirstReplacements = min(Self.maxWaitForFirstReplacements, halfMaxTime)
     maxTasksPerProcess =
       switch options.command?.mode {
       case .batch(_, let size, _): size
@@ -100,8 +104,7 @@ struct PoisonDetector: ~Copyable {
   ///
   /// - Returns: The number of starts that the task's replacement records.
   mutating func recordStart(of history: DeliveryHistory, runningCount: Int) -> Int {
-    firstReplacementDeadline =
-      firstReplacementDeadline ?? timer.currentTime() + Self.maxWaitForFirstReplacements
+    firstReplacementDeadline = firstReplacementDeadline ?? timer.currentTime() + waitForFirstReplacements
     let isFirst = history.recordedStarts == 0
     let similarStartCount = recentStarts.count { $0.isFirst == isFirst }
     let mayHaveBeenRunning: Bool
