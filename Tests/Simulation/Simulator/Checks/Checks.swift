@@ -96,15 +96,14 @@ final class Checks {
     let hasTwins = task.storyPublishCount > 1
     // If another run did not succeed, the successful run may have been that of another copy.
     let runs = task.runs.filter { $0.startTime > delivery.deliveryTime }
-    guard let last = runs.last, !last.wasSignalled, task.copyCount == 1 || hasTwins,
-      runs.allSatisfy({ $0.result == .succeeded })
+    guard let last = runs.last, task.copyCount == 1 || hasTwins, runs.allSatisfy(\.isCertainSuccess)
     else { return }
     let wasCancelled = delivery.queue.lastCancelTime.map { $0 >= delivery.deliveryTime } ?? false
     // A task is not done as long as its output may be waiting to be published.
     if wasCancelled || last.program.publishesOutput {
       task.allowRerun(forFaultAt: world.now, in: delivery.program)
-    } else if !hasTwins, !last.isAcked {
-      // A run with an ack was that of another copy, which has left the queue.
+    } else if !hasTwins, task.lastRemovalTime < last.endTime {
+      // If another copy has left the queue since the run, the run was that copy's.
       world.reportViolation("task \(task.id) is done, and returns to its queue")
     }
   }
