@@ -10,6 +10,8 @@ extension Checks {
   private static let maxSilence = Time.seconds(3)
   /// The number of packets, one after the other, that two searches for retry queues may need.
   private static let packetsOfSearches: Int64 = 400
+  /// The number of round trips, as measured when it connects, that `workq wait` allows for the replies of its last counts.
+  private static let roundTripsOfCounts: Int64 = 4 * 6
   /// The number of packets, one after the other, with which a program connects and publishes a completion.
   private static let packetsOfCompletion: Int64 = 14
   /// How long a worker's ack waits for the confirm of a completion.
@@ -133,6 +135,8 @@ extension Checks {
     guard let idleTime = idleTime(ofWait: program) else { return }
     var limit = player.hasFaults ? Self.maxTimeAfterFault : Self.maxTimeAfterLastTask
     limit = limit + maxTime(ofPackets: Self.packetsOfSearches)
+    // A latency spike during that measurement lengthens every count.
+    limit = limit + Time(nanoseconds: Self.roundTripsOfCounts * maxTime(ofPackets: 0).nanoseconds)
     if hasSilentWorker(during: program) { limit = limit + Self.maxSilence }
     let hasRetryQueues = activeQueues(of: program.operands).contains { !program.operands.contains($0.name) }
     let mayHideRetries = hasRetryQueues && (hasOutage || player.story.disruptsQueue)
