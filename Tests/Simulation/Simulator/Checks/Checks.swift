@@ -185,7 +185,10 @@ final class Checks {
         "task \(task.id) was done \(successes) times, and \(maxSuccesses - 1) repetitions are explained")
     }
     guard !player.story.hasFaultEvents, !player.broker.isSlow else { return }
-    if task.behaviour.killsWorker, task.runs.count > Self.maxPoisonRuns {
+    guard task.behaviour.killsWorker else { return }
+    // A crash that has counted against an innocent task has not counted against the poison message.
+    let innocentTasks = player.ledger.inOrder.filter { !$0.behaviour.killsWorker }
+    if task.runs.count > Self.maxPoisonRuns + innocentTasks.reduce(0, { $0 + $1.maxRecordedStarts }) {
       world.reportViolation("task \(task.id) has killed \(task.runs.count) workers")
     }
   }

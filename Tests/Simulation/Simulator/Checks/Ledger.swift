@@ -101,6 +101,8 @@ final class TaskRecord {
   var returnTime: Time?
   /// Whether a worker has suspected the task of a crash, and has recorded a start in a copy.
   private(set) var hasRecordedStart: Bool = false
+  /// The most starts that a copy of the task has recorded.
+  private(set) var maxRecordedStarts: Int = 0
   /// Whether a caller waits for a reply, in which case the task is not retried for longer than the caller waits.
   var isCall = false
   /// Whether the caller has published the task again, after a lost connection.
@@ -160,7 +162,9 @@ final class TaskRecord {
   func recordCopy(_ message: QueuedMessage, by worker: Program) {
     let hasRunEnded = runs.last { $0.program === worker }?.result != nil
     if worker.has("requeue"), hasRunEnded { lastRetryTime = ledger.world.now }
-    hasRecordedStart = message.properties.headers["x-workq-starts"].map { $0 != "0" } ?? false
+    let starts = message.properties.headers["x-workq-starts"].flatMap { Int($0) } ?? 0
+    hasRecordedStart = starts > 0
+    maxRecordedStarts = max(maxRecordedStarts, starts)
   }
 
   /// Records that a copy has left its queue, and reports a violation if the task is lost with that copy.
