@@ -233,7 +233,7 @@ final class Checks {
   private func checkWorker(_ run: Player.ProgramRun) {
     let program = run.program
     if let signal = program.fatalSignal {
-      if !program.wasKilled, run.signalCount < 2 {
+      if !program.wasKilled, run.signalCount < 2, !wasSignalledWhileClosing(run) {
         world.reportViolation("\(program.name) has died of signal \(signal)")
       }
       return
@@ -244,6 +244,14 @@ final class Checks {
       checkExitCode(of: program, allowed: allowedExitCodes(of: run, summary: summary), quotesLastError: true)
     }
     if let summary { checkSummary(summary, of: program) }
+  }
+
+  /// Returns whether the first signal has met a worker that had ended by itself, but had not yet said that it waits.
+  private func wasSignalledWhileClosing(_ run: Player.ProgramRun) -> Bool {
+    guard run.isBounded, let cancelTime = run.program.lastPollTimes.values.max() else { return false }
+    let lastRunEnd = player.ledger.runs(of: run.program).map(\.endTime).max() ?? .zero
+    return max(cancelTime, lastRunEnd) < run.firstSignalTime
+      && run.program.errorLines.contains { $0.contains("to confirm the last results") }
   }
 
   private func allowedExitCodes(of run: Player.ProgramRun, summary: Summary?) -> Set<Int32> {
