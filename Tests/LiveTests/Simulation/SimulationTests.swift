@@ -19,7 +19,10 @@ struct SimulationTests {
   /// If one of these stories passes, move it to `Stories`, and remove its line from "Limits" in the README.
   @Test(
     .slow,
-    arguments: [("long-tasks-blamed-first", "has killed"), ("late-count-after-clog", "woken by chance")])
+    arguments: [
+      ("late-count-after-clog", "woken by chance"),
+      ("late-exit-after-handover", "woken by chance"),
+    ])
   func `a known limit still breaks its rule`(name: String, violation: String) throws {
     let path = "\(TestEnvironment.repository)/Tests/Simulation/Limits/\(name).story"
     let result = try runSimulator(["stories", path])
