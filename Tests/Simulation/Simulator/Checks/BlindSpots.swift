@@ -45,18 +45,19 @@ extension Checks {
       .flatMap(\.openChannels).flatMap(\.unacked).contains(where: \.queue.holdsCompletions)
   }
 
-  /// Returns the tasks whose worker is no longer a consumer, and was cut off before it could tell a wait about them.
+  /// Returns the tasks whose worker is no longer a consumer, and could not tell a wait about them.
   func invisibleTasks(in queue: BrokerQueue, for wait: Program) -> [TaskRecord] {
     queue.unacked.values.compactMap { delivery in
       guard let connection = delivery.consumer?.channel.connection else { return nil }
       let isCutOff = connection.isSilent || !connection.isOpenAtClient || player.broker.isSlow
+      let isUnreachable = isCutOff || connection.program.has("--no-control")
       let isCounted = queue.reportedConsumers.contains { $0.channel.connection === connection }
       let replyTime = wait.lastReplyTimes[ObjectIdentifier(connection.program)] ?? .zero
       // A worker that replies on a new connection knows nothing of the deliveries that its old connection has lost.
       let isLostOnTheWay =
         connection.unreachableSince != nil && delivery.deliveryTime > connection.deliveredUntil
       let isUnreported = replyTime < delivery.deliveryTime || isLostOnTheWay
-      return isCutOff && !isCounted && isUnreported ? delivery.message.task : nil
+      return isUnreachable && !isCounted && isUnreported ? delivery.message.task : nil
     }
   }
 }
