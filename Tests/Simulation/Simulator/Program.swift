@@ -40,6 +40,8 @@ final class Program {
   var lastPollTimes: [String: Time] = [:]
   /// For each other program, when the broker last passed one of its direct replies on to this program.
   var lastReplyTimes: [ObjectIdentifier: Time] = [:]
+  /// When the program last began to read the list of queues.
+  var lastListReadTime: Time?
   /// Until when a worker may keep other tasks from starting beside a task that it suspects of a crash.
   var isolationEndTime: Time = .zero
   /// Whether the story has a `silence` event.

@@ -28,6 +28,8 @@ final class Broker {
   static let directReplyTo = "amq.rabbitmq.reply-to"
   /// The start of the address that the broker gives a consumer of `directReplyTo`.
   static let replyAddressPrefix = "\(directReplyTo)."
+  /// The stream in which workers list the queues that they create.
+  static let listOfQueues: String = "workq.queues"
   private static let consumerTimeout = Time.seconds(1800)
   private static let consumerTimeoutCheckInterval = Time.seconds(60)
 

@@ -35,6 +35,7 @@ extension BrokerChannel {
         priority: arguments["x-priority"].flatMap { Int($0) } ?? 0)
       consumers.append(consumer)
       connection.program.lastPollTimes[name] = nil
+      if name == Broker.listOfQueues { connection.program.lastListReadTime = world.now }
       world.log("\(self) consumes \(name) as \(tag), prefetch \(prefetch)")
       forward(.consumeOk) { $0.shortString(tag) }
       queue.consume(consumer)

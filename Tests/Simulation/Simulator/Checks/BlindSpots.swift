@@ -24,18 +24,25 @@ extension Checks {
 
   /// Returns whether a retry queue may be missing from the list of queues, and no reply to a wait has implied its name.
   ///
-  /// A worker lists the queue a moment after the first retry, unless the worker is killed or the broker is slow.
+  /// A worker lists the queue a moment after the first retry, unless the worker is killed or the broker is slow. An exiting
+  /// worker no longer replies, and over a slow network its record can arrive after the wait's last reading of the list. A
+  /// signal at that stage makes the worker exit without the record.
   func isUnlisted(_ queue: BrokerQueue, for wait: Program) -> Bool {
-    let records = player.broker.queues["workq.queues"]?.ready.filter { $0.readyTime < wait.startTime } ?? []
-    guard queue.name.contains(".retry."),
-      !records.contains(where: { String(decoding: $0.body, as: UTF8.self).contains(queue.name) })
-    else { return false }
+    let firstRecord = player.broker.queues[Broker.listOfQueues]?.ready.first {
+      String(decoding: $0.body, as: UTF8.self).contains(queue.name)
+    }
+    let listTime = firstRecord?.readyTime ?? .never
+    guard queue.name.contains(".retry."), listTime >= wait.startTime else { return false }
+    let isListedLate = firstRecord != nil && listTime > wait.lastListReadTime ?? .never
     let programs = player.programs.map(\.program)
     let knownDelays = programs.filter { wait.lastReplyTimes[ObjectIdentifier($0)] != nil }
       .map { $0.value(of: "--retry-delay") }
-    return programs.filter { $0.publishedCounts[queue.name] != nil }.allSatisfy { worker in
-      guard let delay = worker.value(of: "--retry-delay") else { return false }
-      return !knownDelays.contains(delay) && (worker.wasKilled || player.broker.isSlow)
+    return player.programs.filter { $0.program.publishedCounts[queue.name] != nil }.allSatisfy { run in
+      let worker = run.program
+      guard let delay = worker.value(of: "--retry-delay"), !knownDelays.contains(delay) else { return false }
+      if worker.wasKilled || player.broker.isSlow { return true }
+      guard let cancelTime = worker.lastPollTimes.values.max() else { return false }
+      return isListedLate || (run.signalCount > 0 && run.firstSignalTime > cancelTime)
     }
   }
 
