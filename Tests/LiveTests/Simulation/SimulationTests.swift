@@ -22,6 +22,7 @@ struct SimulationTests {
     arguments: [
       ("late-count-after-clog", "woken by chance"),
       ("late-exit-after-handover", "woken by chance"),
+      ("overlapping-pauses", "starts a task while"),
     ])
   func `a known limit still breaks its rule`(name: String, violation: String) throws {
     let path = "\(TestEnvironment.repository)/Tests/Simulation/Limits/\(name).story"
