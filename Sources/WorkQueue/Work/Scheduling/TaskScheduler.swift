@@ -136,7 +136,15 @@ final class TaskScheduler {
   /// Lets a task that has just become prefetched wait for its start, or releases it if the worker has no room.
   private func admit(_ task: HeldTask) {
     let hasRoom = !environment.hasMultipleQueues || room(prefetchedCount: tasks.prefetchedCount - 1) > 0
-    guard hasRoom, gates.gate(of: task.queue).admitsDeliveries else { return settler.release(task) }
+    guard gates.gate(of: task.queue).admitsDeliveries else { return settler.release(task) }
+    guard hasRoom else {
+      // A release would take back a recorded start. A copy of a poison message that has none left runs ahead of the other
+      // copies, and duplicates them by crashing the worker during their replacement (story `deadly-copy-ahead-of-suspects`).
+      let keepsStarts =
+        poisonDetector.mustRunIsolated(task) && !environment.options.retryPolicy.retriesByBroker
+      guard keepsStarts else { return settler.release(task) }
+      return settler.replace(task, recording: task.history.recordedStarts)
+    }
     // A task that has to wait here could reach the delivery limit by a lost connection, so a copy resets its count now.
     var mustWait: Bool {
       tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.isOutputStalled == true
