@@ -53,8 +53,8 @@ import Testing
     // The log of the quorum queues is written only ten times a second, until this process gets a message.
     try broker.evaluate(
       """
-      register(slow_disk, spawn(fun Stall() -> sys:suspend(ra_log_wal), timer:sleep(100), sys:resume(ra_log_wal),
-        receive stop -> ok after 1 -> Stall() end end))
+      register(slow_disk, spawn(fun Stall() -> sys:suspend(ra_log_wal),
+        receive stop -> sys:resume(ra_log_wal) after 100 -> sys:resume(ra_log_wal), Stall() end end))
       """)
     let script = #""$0" move "$1" "$2" && "$0" declare --check "$1""#
     let result = try shell(script, source, target, at: broker).run()
