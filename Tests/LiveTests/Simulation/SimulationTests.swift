@@ -20,9 +20,15 @@ struct SimulationTests {
   @Test(
     .slow,
     arguments: [
+      ("copies-arrive-while-closing", "repetitions are explained"),
       ("late-count-after-clog", "woken by chance"),
       ("late-exit-after-handover", "woken by chance"),
+      ("move-to-leaderless-queue", "tasks are moved"),
       ("overlapping-pauses", "starts a task while"),
+      ("retry-returns-after-deletion", "runs twice"),
+      ("two-consumers-after-deletion", "ends with 75"),
+      ("wait-misses-requested-delay", "is ready in"),
+      ("worker-masks-own-cut-consumer", "is held by"),
     ])
   func `a known limit still breaks its rule`(name: String, violation: String) throws {
     let path = "\(TestEnvironment.repository)/Tests/Simulation/Limits/\(name).story"
