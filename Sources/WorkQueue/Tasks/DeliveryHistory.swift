@@ -23,6 +23,11 @@ package struct DeliveryHistory: Equatable, Sendable {
   /// The header is ignored in a first delivery, because a dead-lettered message brings along the count of its previous
   /// queue.
   package let deliveryCount: Int
+  /// How often a quorum queue of RabbitMQ 4.3 or later has counted a reject or a lost consumer for this message.
+  ///
+  /// Until the first of these, the queue leaves the `x-delivery-count` with which the task was published. The queue's own
+  /// count cannot exceed its `x-acquired-count`, so a higher count has come with the task.
+  let failedDeliveryCount: Int
   /// The number of runs that were started since the last finished run, according to the header `TaskHeaders.starts`.
   package let recordedStarts: Int
   /// Whether the task was delivered before, as this message or as the original that this message replaces.
@@ -35,6 +40,8 @@ package struct DeliveryHistory: Equatable, Sendable {
   package init(headers: FieldTable?, isRedelivered: Bool = false) {
     self.isRedelivered = isRedelivered
     deliveryCount = isRedelivered ? headers?.count(forHeader: "x-delivery-count") ?? 0 : 0
+    let acquiredCount: Int = headers?.count(forHeader: "x-acquired-count") ?? deliveryCount
+    failedDeliveryCount = deliveryCount > acquiredCount ? 0 : deliveryCount
     recordedStarts = headers?.count(forHeader: TaskHeaders.starts) ?? 0
     wasDeliveredBefore = isRedelivered || headers?[TaskHeaders.starts] != nil
     // A quorum queue of RabbitMQ 4.3 counts a nack only in `x-acquired-count`, so either header rules out a classic

@@ -52,7 +52,7 @@ package struct RetryPolicy: Equatable, Sendable {
   /// With `retriesByBroker`, that includes the broker's delivery count, so a crash or a lost connection uses an
   /// attempt, too.
   func attempt(of delivery: Delivery) -> Int {
-    delivery.attempt + (retriesByBroker ? delivery.history.deliveryCount : 0)
+    delivery.attempt + (retriesByBroker ? delivery.history.failedDeliveryCount : 0)
   }
 
   /// Returns whether a task has used up its attempts before the attempt of this number.

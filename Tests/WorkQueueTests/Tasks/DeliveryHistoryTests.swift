@@ -20,6 +20,16 @@ import Testing
     #expect(!history.mustNotBeRequeued)
   }
 
+  @Test(arguments: [(9, 1, 0), (2, 2, 2), (1, 3, 1)] as [(Int64, Int64, Int)])
+  func `a delivery count above the acquired count has come with the task, and is no failure`(
+    deliveryCount: Int64, acquiredCount: Int64, failures: Int
+  ) {
+    let headers: FieldTable = [
+      "x-delivery-count": .int64(deliveryCount), "x-acquired-count": .int64(acquiredCount),
+    ]
+    #expect(DeliveryHistory(headers: headers, isRedelivered: true).failedDeliveryCount == failures)
+  }
+
   @Test(
     arguments: [
       (nil, nil, false), (0, nil, false), (9, nil, false), (10, nil, true), (nil, 1, false), (0, 1, false),
