@@ -186,6 +186,14 @@ extension AMQPError {
   /// Whether the broker has refused a request because it takes the queue's node to be down.
   package var blamesHomeNode: Bool { detail.hasPrefix("NOT_FOUND - home node '") }
 
+  /// Whether the broker may have failed only because a queue that another client is creating has no process yet.
+  ///
+  /// Up to RabbitMQ 4.0, `basic.consume` then crashes its channel, which gives an `INTERNAL_ERROR` without a text.
+  package var mayBeCausedByStartingQueue: Bool {
+    if detail.hasPrefix("INTERNAL_ERROR") { return detail == "INTERNAL_ERROR" || detail.contains("noproc") }
+    return blamesHomeNode || detail.hasPrefix("NOT_FOUND - failed to perform operation on ")
+  }
+
   /// The queue type that the broker names when it refuses an argument.
   ///
   /// The type is at the end of the text, so this is nil if the broker has shortened the text because of a long name.

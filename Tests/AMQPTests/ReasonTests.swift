@@ -110,6 +110,19 @@ import Testing
     '/': received '1' but current is '2'
     """
 
+  @Test(arguments: [
+    (541, "INTERNAL_ERROR", true),
+    (541, "INTERNAL_ERROR - failed consuming from quorum \(queue): noproc", true),
+    (404, "NOT_FOUND - home node 'rabbit@one' of durable \(queue) is down or inaccessible", true),
+    (404, "NOT_FOUND - no \(queue)", false),
+    (403, "ACCESS_REFUSED - access to queue 'noproc' refused", false),
+    (541, "INTERNAL_ERROR - Stream coordinator unavailable for \(queue)", false),
+  ])
+  func `recognises the errors of a queue that may be starting`(code: UInt16, text: String, isStarting: Bool) {
+    let error = AMQPError(replyCode: code, replyText: text, operation: "test")
+    #expect(error.mayBeCausedByStartingQueue == isStarting)
+  }
+
   @Test(arguments: (replies + "\n" + misleading).split(separator: "\n").filter { !$0.hasPrefix("#") })
   func `maps the broker's reply code and text to the kind of error`(line: Substring) throws {
     let parts = line.split(separator: " ", maxSplits: 2).map { String($0) }

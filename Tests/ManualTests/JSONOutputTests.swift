@@ -129,8 +129,8 @@ import Testing
       Line(1, "work -q QUEUE --drain --on-failure park -- ls /nonexistent", before: publish),
       Line(1, "work -q QUEUE --drain --timeout 100ms --on-failure drop -- sleep 60", before: publish),
       Line(75, "status --max-waiting 0 QUEUE", before: publish),
-      Line(78, "declare --type quorum QUEUE", before: "declare QUEUE"),
-      Line(75, "purge --force --delete --if-empty QUEUE", before: publish),
+      Line(78, "declare --type quorum QUEUE", before: "declare QUEUE --type classic"),
+      Line(75, "purge --force --delete --if-empty QUEUE", before: "declare QUEUE --type classic", publish),
     ])
   func `prints the failure as a JSON object when a task, a file, a command or a queue causes it`(line: Line)
     throws

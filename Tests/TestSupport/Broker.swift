@@ -70,6 +70,17 @@ public struct Broker: Sendable {
     }
   }
 
+  /// The type of a work queue that workq creates without a stated type, in a virtual host whose default is classic.
+  public var defaultWorkQueueType: String {
+    get throws { try version >= RabbitMQVersion(3, 13) ? "quorum" : "classic" }
+  }
+
+  /// Returns the message with which workq reports that it has created this work queue without a stated type.
+  public func reportOfNewQueue(_ name: String) throws -> String {
+    let type = try defaultWorkQueueType == "quorum" ? "quorum" : "the broker's default type"
+    return "declared the missing queue '\(name)' (\(type))"
+  }
+
   /// Evaluates an Erlang expression in the broker and returns the value in Erlang syntax.
   ///
   /// This takes about 50 ms. rabbitmqctl is not used, because it starts an Erlang VM for each call, which keeps two

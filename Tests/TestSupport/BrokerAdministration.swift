@@ -276,6 +276,19 @@ extension Broker {
     try evaluate("sys:resume(amqqueue:get_pid(\(queue(name))))")
   }
 
+  /// Makes the broker start the process of a future quorum queue this long after it has recorded that queue.
+  public func delayStart(ofQuorumQueue name: String, milliseconds: Int) throws {
+    try evaluate(
+      """
+      Name = rabbit_misc:r(<<"/">>, queue, \(binary(name))),
+      AwaitRecord = fun Again() ->
+        case rabbit_amqqueue:lookup(Name) of {ok, _} -> ok; _ -> timer:sleep(5), Again() end
+      end,
+      sys:suspend(ra_server_sup_sup),
+      spawn(fun() -> AwaitRecord(), timer:sleep(\(milliseconds)), sys:resume(ra_server_sup_sup) end)
+      """)
+  }
+
   /// Makes the broker write its queue definitions to disk now.
   ///
   /// Otherwise, Mnesia writes them within two seconds, and Ra (for quorum queues) within three, and a broker that is

@@ -48,6 +48,13 @@ public struct Program {
     return program
   }
 
+  /// Returns this program with the variable that makes it create classic queues instead of default queues.
+  public func creatingClassicQueues() -> Program {
+    var program = self
+    program.environment["WORKQ_QUEUE_TYPE"] = "classic"
+    return program
+  }
+
   /// Returns this program wrapped in script(1), which gives it a terminal that echoes its input.
   public func inTerminal() -> Program {
     let quoted = ([path] + arguments).map { "'" + $0.replacing("'", with: #"'\''"#) + "'" }

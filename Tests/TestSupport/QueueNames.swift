@@ -14,6 +14,20 @@ public func emptyQueue(_ purpose: String = #function) throws -> String {
   return name
 }
 
+/// Declares a classic queue, for a test about what only that type does, and returns its name.
+@discardableResult
+public func classicQueue(_ name: String = freshQueue("classic"), at broker: Broker = .shared) throws -> String
+{
+  try Program.workq("declare", name, "--type", "classic").at(broker).succeed()
+  return name
+}
+
+/// Replaces the queue of a suite by an empty classic queue, for a test about what only that type does.
+public func replaceByClassicQueue(_ name: String, at broker: Broker = .shared) throws {
+  try Peer.delete(name, at: broker)
+  try classicQueue(name, at: broker)
+}
+
 /// Returns the name of the retry queue that a work queue uses for this delay.
 public func retryQueue(of queue: String, after delay: Duration) -> String {
   DelayQueue.retry(of: queue, after: delay).name

@@ -24,6 +24,14 @@ package struct BrokerVersion: Comparable, Sendable {
 
   // MARK: Differences between versions
 
+  /// Whether a classic queue confirms tasks that are not on disk yet, which 3.13 does only for large tasks.
+  ///
+  /// See `rabbit_classic_queue_store_v2:sync/1`, and `PowerCutTests`.
+  package var classicQueuesSkipFsync: Bool { self >= BrokerVersion(major: 3, minor: 13) }
+
+  /// Whether a quorum queue delivers the tasks with a priority of 5 or more ahead of the others.
+  package var quorumQueuesHavePriorities: Bool { self >= BrokerVersion(major: 4, minor: 0) }
+
   /// Whether a queue can have a consumer timeout of its own.
   package var supportsPerQueueConsumerTimeout: Bool { self >= BrokerVersion(major: 3, minor: 12) }
 

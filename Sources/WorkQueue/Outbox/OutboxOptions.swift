@@ -17,7 +17,7 @@ package struct OutboxOptions {
   /// The operation that timeouts and similar errors name.
   var operation: String = AMQPError.publishOperation
   package var missingQueuePolicy: MissingQueuePolicy = .fail
-  /// The type of the work queues that are created, or nil for the virtual host's default type.
+  /// The type of the work queues that are created, or nil for the default queue.
   package var newQueueType: QueueType?
   /// Whether to use publisher confirms.
   ///

@@ -183,8 +183,11 @@ package struct OncePublisher: ~Copyable {
       while outbox.connection === connection {
         try outbox.flush()
         if let result = try outbox.nextResult() {
-          if let error = result.error, error.kind.isRecoverable { throw error }
-          return result.error
+          guard let error = result.error, error.kind.isRecoverable else { return result.error }
+          // A new queue nacks tasks until it has a leader. With `--retry-for`, the caller repeats all steps instead.
+          let awaitsLeader: Bool = error.kind == .unavailable && outbox.retryTimeout == .zero
+          guard awaitsLeader, outbox.scheduleRetry(of: task, after: error) != nil else { throw error }
+          continue
         }
         var loop = EventLoop()
         outbox.watch(on: &loop)

@@ -49,7 +49,7 @@ package struct Publisher: ~Copyable {
     self.report = { event in
       switch event {
       case .connected(_, let address): registryWriter.brokerAddress = address
-      case .queueSetup(.created(let queue)): registryWriter.registerCreatedQueue(queue)
+      case .queueSetup(.created(let queue, _)): registryWriter.registerCreatedQueue(queue)
       case .createdDelayQueue(let queue): registryWriter.registerDelayQueue(queue)
       default: break
       }
@@ -112,6 +112,7 @@ package struct Publisher: ~Copyable {
     // The first signal may interrupt the requests, because no confirm is outstanding that it would have to wait for.
     Signals.interruptRequests(afterSignalCount: 1)
     defer { Signals.interruptRequests(afterSignalCount: 2) }
+    var queueStartRetry = QueueStartRetry()
     while true {
       do throws(AMQPError) {
         var connection = try outbox.openConnection()
@@ -122,8 +123,14 @@ package struct Publisher: ~Copyable {
       } catch {
         guard Signals.stopSignal == nil, error.isTransient else { throw error }
         // The log-in must not count as a success. Otherwise a request that is always refused would be retried for ever.
-        guard let delay = outbox.handleRequestFailure(error) else { throw error }
-        report(.disconnected(error, unconfirmedCount: 0, retryDelay: delay))
+        if let delay = outbox.handleRequestFailure(error) {
+          report(.disconnected(error, unconfirmedCount: 0, retryDelay: delay))
+        } else {
+          guard options.retryTimeout == .zero, let delay = queueStartRetry.nextDelay(after: error) else {
+            throw error
+          }
+          outbox.connector.retry(after: delay)
+        }
         EventLoop.wait(for: [Interruption.connectDescriptor], until: outbox.nextConnectionAttempt)
       }
     }

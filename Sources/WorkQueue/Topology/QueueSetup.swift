@@ -5,6 +5,7 @@ package import AMQP
 /// A setup does no I/O. Its owner sends the request of `nextStep` and records the response, until the step is final.
 ///
 /// 1. An existing queue is used as it is, except for a delay queue that would not dead-letter its tasks in time.
+///    `WorkQueueRequest` decides what a missing work queue becomes.
 /// 2. A missing delay queue or failed queue is created as a quorum queue, whatever the type of the work queue is. It is
 ///    classic only if the broker refuses the type or an argument. A timeout or a lost majority is temporary, so the
 ///    next attempt declares the quorum queue again.
@@ -15,7 +16,7 @@ package final class QueueSetup {
   ///
   /// The enum is indirect to keep messages small, because each message has a field for a target and most need none.
   package indirect enum Target: Hashable {
-    /// A durable queue that is created if it is missing, without a `type` as the virtual host's default type.
+    /// A work queue that is created if it is missing, without a `type` as the default queue.
     ///
     /// With `isKnownMissing`, the passive declare is skipped, because the broker would log its failure as an error.
     case queue(String, type: QueueType? = nil, isKnownMissing: Bool = false)
@@ -23,6 +24,8 @@ package final class QueueSetup {
     case existing(String)
     case delayQueue(DelayQueue)
     case failedQueue(String)
+    /// The dead-letter queue of a queue that is not a quorum queue; without a `type`, it gets the virtual host's default.
+    case plainQueue(String, type: QueueType?)
     /// The queue to which a retry or delay name from the user belongs; this target creates nothing.
     ///
     /// That is the name's work queue if the named queue is missing or workq's own. Any other queue belongs to itself.
@@ -55,7 +58,7 @@ package final class QueueSetup {
     /// The time after which the queue must be set up again, or nil if it never must.
     var timeToLive: Duration?
     /// Whether the queue holds tasks and was missing a moment ago, so that it needs a `NewQueueGuard`.
-    var isNew: Bool = false
+    package var isNew: Bool = false
   }
 
   let target: Target
@@ -135,6 +138,10 @@ private struct SetupProcedure {
       }
     case .queue(let name, let type, let isKnownMissing):
       return try setUpWorkQueue(name, type: type, isKnownMissing: isKnownMissing)
+    case .plainQueue(let name, let type):
+      if try checkExistence(of: name) { return ResolvedQueue(name: name) }
+      let declaration = Queue(name: name, type: type)
+      return try resolve(declaration, after: perform(.declare(declaration)))
     case .existing(let name):
       let exists = try checkExistence(of: name)
       if exists { return ResolvedQueue(name: name, timeToLive: KnownQueues.shortTimeToLive) }
@@ -215,8 +222,21 @@ private struct SetupProcedure {
   ) throws(Step) -> ResolvedQueue {
     // The passive declare comes first, so that using an existing queue needs no permission to configure it.
     if !isKnownMissing, try checkExistence(of: name) { return ResolvedQueue(name: name) }
-    guard let error = try perform(.declare(Queue(name: name, type: type))) else {
-      return ResolvedQueue(name: name, event: .created(queue: name), isNew: true)
+    let request = WorkQueueRequest(Queue(name: name), preferredType: type)
+    let declaration: Queue = request.newDeclaration(on: version)
+    let error: AMQPError? = try perform(.declare(declaration))
+    if let error, request.mayFallBack(from: declaration, after: error) {
+      return try resolve(request.queue, after: perform(.declare(request.queue)))
+    }
+    return try resolve(declaration, after: error)
+  }
+
+  /// Returns the queue that was missing, given the error of the declare that should have created it.
+  private func resolve(_ declaration: Queue, after error: AMQPError?) throws(Step) -> ResolvedQueue {
+    let name: String = declaration.name
+    guard let error else {
+      return ResolvedQueue(
+        name: name, event: .created(queue: name, type: declaration.arguments.queueType), isNew: true)
     }
     // Another client may have declared the queue in the meantime, with other properties.
     guard error.kind == .preconditionFailed else { throw .failed(error) }
@@ -290,31 +310,35 @@ extension Connection {
   ///
   /// - Parameters:
   ///   - target: The queue.
+  ///   - connection: The connection, which is replaced if the broker closes it to refuse a type of queue.
   ///   - newQueues: Receives the queue if it is new, so that the caller can flush many queues at once. Without a guard,
   ///     a new queue is on disk when this method returns.
   /// - Returns: The queue to publish to.
   /// - Throws: The error with which the broker has refused a request, or the error that has ended the connection.
   @discardableResult
-  package func setUp(
-    _ target: QueueSetup.Target, guardedBy newQueues: NewQueueGuard? = nil
+  package static func setUp(
+    _ target: QueueSetup.Target, on connection: inout Connection, guardedBy newQueues: NewQueueGuard? = nil
   ) throws(AMQPError) -> QueueSetup.ResolvedQueue {
-    let setup = QueueSetup(target, serverVersion: serverVersion)
+    let setup = QueueSetup(target, serverVersion: connection.serverVersion)
     while true {
       switch setup.nextStep {
       case .ready(let queue):
         guard queue.isNew else { return queue }
         let queueGuard = newQueues ?? NewQueueGuard()
-        queueGuard.add(queue.name, createdOn: self)
+        queueGuard.add(queue.name, createdOn: connection)
         if newQueues == nil { queueGuard.waitUntilFlushed() }
         return queue
       case .failed(let error):
         throw error
       case .send(let request):
         do throws(AMQPError) {
-          try perform(request)
+          try connection.perform(request)
           setup.recordResponse(error: nil)
         } catch {
-          guard !error.isTransient, error.kind != .unsupported else { throw error }
+          guard !error.isTransient else { throw error }
+          if error.kind == .unsupported {
+            connection = try .open(to: connection.address, options: connection.options)
+          }
           setup.recordResponse(error: error)
         }
       }

@@ -261,6 +261,9 @@ package struct ReconnectingConnection: ~Copyable {
   /// Makes the next attempt due at once.
   mutating func retryImmediately() { retries.nextAttemptAt = .now }
 
+  /// Makes the next attempt due after `delay`, even if `retryTimeout` is over.
+  mutating func retry(after delay: Duration) { retries.nextAttemptAt = .after(delay) }
+
   /// Brings the next attempt forward if it is due later than after `delay`.
   mutating func limitRetryDelay(to delay: Duration) {
     retries.nextAttemptAt = min(nextAttemptAt, .after(delay))

@@ -12,7 +12,7 @@ extension Worker {
     /// Whether the worker listens for the requests of `ps`, `cancel` and `pause`.
     package var acceptsControlRequests: Bool = true
     package var declaresMissingQueue: Bool = true
-    /// The type of a work queue or next queue that the worker creates; nil means the virtual host's default.
+    /// The type of a work queue or next queue that the worker creates; nil means the default queue.
     package var newQueueType: QueueType?
     /// The prefetch count of `basic.qos`, where zero means no limit.
     package var prefetch: UInt16 = 1

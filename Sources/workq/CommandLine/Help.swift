@@ -8,8 +8,7 @@ enum Help {
     """
   static let programDescription: String = """
     workq publishes tasks to a RabbitMQ queue, and runs a command for each task in a queue. The broker \
-    confirms each published task. If a worker dies, its tasks are redelivered to another worker. For tasks \
-    to survive a power cut, create their queue with `workq declare QUEUE --type quorum`.
+    confirms each published task. If a worker dies, its tasks are redelivered to another worker.
     To choose the broker, set --url or WORKQ_URL; the default is the broker on this machine. To choose the \
     queue, set --queue or WORKQ_QUEUE; the default is task_queue.
     """

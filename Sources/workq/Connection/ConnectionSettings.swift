@@ -204,7 +204,7 @@ struct ConnectionSettings: Equatable {
     return names
   }
 
-  /// Returns the type that WORKQ_QUEUE_TYPE chooses for new work queues, or nil for the virtual host's default type.
+  /// Returns the type that WORKQ_QUEUE_TYPE chooses for new work queues, or nil for the default queue.
   func newQueueType() throws(Failure) -> QueueType? {
     guard let name = Environment["WORKQ_QUEUE_TYPE"] else { return nil }
     let type = QueueType(rawValue: name)

@@ -3,20 +3,26 @@ internal import WorkQueue
 
 /// Prints what happens to the connection and the queues of `workq publish`.
 struct OutboxReport {
+  /// The lowest priority with which a task overtakes the others in a quorum queue.
+  private static let lowestUrgentPriority: UInt8 = 5
+
   let settings: Settings
-  /// The type with which the publisher creates a missing queue, or nil for the virtual host's default type.
-  let newQueueType: QueueType?
+  /// The version of the broker that was reached last, or nil if that is not RabbitMQ.
+  var brokerVersion: BrokerVersion?
   var lastCreatedQueue: String?
   private var console: Console { settings.output.console }
 
   mutating func handle(_ event: OutboxEvent) {
     switch event {
-    case .queueSetup(.created(let queue)):
+    case .connected(let serverVersion, _):
+      brokerVersion = BrokerVersion(serverVersion: serverVersion)
+      Self.report(event, to: console)
+    case .queueSetup(.created(let queue, let type)):
       // In a restore, both a returned task and a delayed task can declare the same work queue.
       if settings.publish.input.isJSONLines, queue == lastCreatedQueue { return }
       lastCreatedQueue = queue
       Self.report(event, to: console)
-      printAdvice(forCreatedQueue: queue)
+      printAdvice(forCreatedQueue: queue, type: type)
     case .blocked, .unblocked:
       // Cron mails every line on stderr, and a resource alarm needs no mail while the spool takes the tasks.
       if !settings.publish.spool.isEnabled || Console.stderrIsTerminal { Self.report(event, to: console) }
@@ -28,26 +34,35 @@ struct OutboxReport {
   ///
   /// The notes are printed even without a terminal, because a queue is created only once, so a script does not repeat
   /// them.
-  private func printAdvice(forCreatedQueue queue: String) {
+  private func printAdvice(forCreatedQueue queue: String, type: QueueType?) {
     if !Console.stderrIsTerminal {
       for note in settings.terminalNotes { console.info(note) }
     }
-    guard (settings.publish.properties.priority ?? 0) > 0 else { return }
-    console.info(priorityNote(forCreatedQueue: queue))
+    if let note = priorityNote(forCreatedQueue: queue, type: type) { console.info(note) }
   }
 
-  /// Says in which queues `--priority` has an effect, and how a classic queue gets priorities without losing its tasks.
+  /// Says how a new queue can get priorities without losing its tasks, unless `--priority` has its effect there.
   ///
-  /// Without `newQueueType`, the queue has the virtual host's default type, which the publisher does not know. If that type
-  /// is quorum, `--recreate` refuses the queue, and changes nothing.
-  private func priorityNote(forCreatedQueue queue: String) -> String {
-    let explanation: String =
-      "--priority has an effect only if '\(queue)' is a quorum queue of RabbitMQ 4, where urgent tasks need 5 or "
-      + "more, or has priorities"
-    guard newQueueType != .quorum else { return explanation }
-    let declare: String = settings.connection.suggestedCommand(
-      "declare", "--type classic --max-priority 10 --recreate", Quoted.queueOperands([queue]))
-    return "\(explanation) (to add them to a classic queue, let its publishers end, and run: \(declare))"
+  /// Without a `type`, the queue has the virtual host's default type, which the publisher does not know. If that type is
+  /// quorum, `--recreate` refuses the queue, and changes nothing.
+  private func priorityNote(forCreatedQueue queue: String, type: QueueType?) -> String? {
+    guard let priority = settings.publish.properties.priority, priority > 0 else { return nil }
+    guard type == .quorum else {
+      let declare: String = settings.connection.suggestedCommand(
+        "declare", "--type classic --max-priority 10 --recreate", Quoted.queueOperands([queue]))
+      return
+        "--priority has an effect only if '\(queue)' is a quorum queue of RabbitMQ 4, where urgent tasks need "
+        + "\(Self.lowestUrgentPriority) or more, or has priorities (to add them to a classic queue, let its publishers "
+        + "end, and run: \(declare))"
+    }
+    guard brokerVersion?.quorumQueuesHavePriorities == true else {
+      return
+        "--priority has no effect in the quorum queue '\(queue)' before RabbitMQ 4 (to give it --type classic "
+        + "--max-priority 10, see \(DeclareAdvice.changeRecipe))"
+    }
+    guard priority < Self.lowestUrgentPriority else { return nil }
+    return "--priority \(priority) does not make a task urgent in the quorum queue '\(queue)' "
+      + "(use \(Self.lowestUrgentPriority) or more)"
   }
 
   /// Prints an event of the outbox; `call` and `move` use this method, too.

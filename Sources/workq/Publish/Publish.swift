@@ -40,7 +40,7 @@ struct Publish {
   private func publishAll() throws {
     let brokers = try settings.connection.resolveBrokers(console: console)
     let options = try outboxOptions(for: brokers)
-    var report = OutboxReport(settings: settings, newQueueType: options.newQueueType)
+    var report = OutboxReport(settings: settings)
     var publisher = Publisher(options) { report.handle($0) }
     defer { publisher.close() }
     if publishSettings.spool.onlyFlushes { return try flushSpool(publisher: &publisher, brokers: brokers) }

@@ -124,7 +124,7 @@ extension Publish {
       options: [
         .flag(
           "persistent", summary: "Let the task survive a restart of the broker (the default)",
-          details: "For a power cut, the queue must also be a quorum queue."
+          details: "A classic queue can still lose it in a power cut."
         ) {
           $0.publish.properties.deliveryMode = .persistent
         },

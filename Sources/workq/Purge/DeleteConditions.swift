@@ -106,7 +106,8 @@ struct DeleteConditions {
     let status = settings.connection.suggestedCommand("status", Quoted.queueArgument(queue), "--summary")
     let reason =
       "RabbitMQ has no conditions for \(type) (stop its publishers and workers, and check that no task is left: "
-      + "\(status); only then leave out --if-empty and --if-unused)"
+      + "\(status); only then leave out --if-empty and --if-unused; if a script needs them, create its queues with "
+      + "WORKQ_QUEUE_TYPE=classic)"
     return refusal(.usage, reason, queue: queue, on: connection)
   }
 

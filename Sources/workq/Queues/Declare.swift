@@ -7,18 +7,17 @@ struct Declare {
   private let newQueueGuard: NewQueueGuard = NewQueueGuard()
   private var declareSettings: DeclareSettings { settings.declare }
   private var queueSettings: QueueSettings { declareSettings.queue }
-  private var isClassic: Bool { queueSettings.type == .classic }
   private var console: Console { settings.output.console }
 
   func run() throws {
     let names = try settings.connection.queueNames(settings.operands)
+    // A mistake in WORKQ_QUEUE_TYPE is reported before any queue is created.
+    _ = try preferredType()
     // If the closure below is repeated on another broker, it continues with the queues that it has not finished.
     var remainingNames = names
     var missingNames: [String] = []
-    var createdNames: [String] = []
     // The next broker lists these queues even if they exist, because an unanswered declare may have created them.
     var newNames: Set<String> = []
-    defer { warnIfTypeVariableIsIgnored(forCreatedQueues: createdNames) }
     // One flush covers all queues, including queues that were created before a failure.
     defer { newQueueGuard.waitUntilFlushed() }
     try settings.withConnection(for: "declare") { connection, console in
@@ -27,22 +26,25 @@ struct Declare {
       defer { registryWriter.finish() }
       let failure = try settings.forEachContinuingOnFailure(remainingNames, on: &connection) {
         name, connection in
-        let existingStatus = try Connection.verifiedStatus(ofQueue: name, on: &connection)
-        let isNew = existingStatus == nil && !declareSettings.onlyChecks
-        if isNew {
-          newNames.insert(name)
-        } else if newNames.contains(name), queueSettings.isWorthListing {
-          registryWriter.registerCreatedQueue(name)
-        }
-        if !declareSettings.onlyChecks {
-          try declareWithRoutes(name, isNew: isNew, registryWriter: registryWriter, on: connection)
-        }
-        // Even a new queue can be missing, because another client may have deleted it again.
-        if let status = try isNew ? connection.status(ofQueue: name) : existingStatus {
-          try report(status, isNew: isNew, on: connection)
-          if isNew { createdNames.append(name) }
-        } else {
-          missingNames.append(name)
+        try QueueStartRetry.run(on: &connection) { connection in
+          let existingStatus = try Connection.verifiedStatus(ofQueue: name, on: &connection)
+          let isNew = existingStatus == nil && !declareSettings.onlyChecks
+          if isNew {
+            newNames.insert(name)
+          } else if newNames.contains(name), queueSettings.isWorthListing {
+            registryWriter.registerCreatedQueue(name)
+          }
+          var declaration: Queue?
+          if !declareSettings.onlyChecks {
+            declaration = try declareWithRoutes(
+              name, isNew: isNew, registryWriter: registryWriter, on: &connection)
+          }
+          // Even a new queue can be missing, because another client may have deleted it again.
+          if let status = try isNew ? connection.status(ofQueue: name) : existingStatus {
+            try report(status, declaration: declaration, isNew: isNew, on: connection)
+          } else {
+            missingNames.append(name)
+          }
         }
         remainingNames.removeAll { $0 == name }
       }
@@ -55,28 +57,45 @@ struct Declare {
   }
 
   /// Declares a single queue as `run()` does, without a report.
-  func declareAndFlush(_ name: String, isNew: Bool, on connection: Connection) throws {
+  func declareAndFlush(_ name: String, isNew: Bool, on connection: inout Connection) throws {
     defer { newQueueGuard.waitUntilFlushed() }
     let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
     defer { registryWriter.finish() }
-    try declareWithRoutes(name, isNew: isNew, registryWriter: registryWriter, on: connection)
+    _ = try declareWithRoutes(name, isNew: isNew, registryWriter: registryWriter, on: &connection)
   }
 
   /// Declares only the queue of `--dead-letter`, for a queue whose `--type` is given.
-  func declareAndFlushDeadLetterQueue(of name: String, on connection: Connection) throws {
+  func declareAndFlushDeadLetterQueue(of queue: Queue, on connection: inout Connection) throws {
     defer { newQueueGuard.waitUntilFlushed() }
     let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
     defer { registryWriter.finish() }
-    try declareDeadLetterQueue(of: name, registryWriter: registryWriter, on: connection)
+    _ = try declareDeadLetterQueue(of: queue, registryWriter: registryWriter, on: &connection)
   }
 
-  /// Declares a queue, its dead-letter queue and its bindings.
+  /// Returns the type in WORKQ_QUEUE_TYPE, unless the options make that variable irrelevant.
+  private func preferredType() throws(Failure) -> QueueType? {
+    guard queueSettings.type == nil, !declareSettings.onlyChecks else { return nil }
+    return try settings.connection.newQueueType()
+  }
+
+  /// Declares a queue, its dead-letter queue and its bindings, and returns the result of `declareQueue`.
   private func declareWithRoutes(
-    _ name: String, isNew: Bool, registryWriter: QueueRegistryWriter, on connection: Connection
-  ) throws {
-    try declareQueue(name, isNew: isNew, registryWriter: registryWriter, on: connection)
-    try declareDeadLetterQueue(of: name, registryWriter: registryWriter, on: connection)
+    _ name: String, isNew: Bool, registryWriter: QueueRegistryWriter, on connection: inout Connection
+  ) throws -> Queue? {
+    let queue: Queue? = try declareQueue(name, isNew: isNew, on: &connection)
+    if isNew, queueSettings.isWorthListing { registryWriter.registerCreatedQueue(name) }
+    if let delayQueue = DelayQueue(name: name) {
+      // An existing queue is registered, too, because its creator may have been an earlier version.
+      if delayQueue.purpose == .delay { registryWriter.registerDelayQueue(delayQueue) }
+    } else if let queue {
+      let newDeadLetterQueue: String? = try declareDeadLetterQueue(
+        of: queue, registryWriter: registryWriter, on: &connection)
+      if let newDurableQueue = isNew && queue.isDurable ? name : newDeadLetterQueue {
+        try warnAboutPowerCuts(inNewQueue: newDurableQueue, on: connection)
+      }
+    }
     for binding in declareSettings.bindings { try bind(name, to: binding, on: connection) }
+    return queue
   }
 
   /// Prints the warnings of `DeclareAdvice` once, because all named queues get the same properties.
@@ -86,70 +105,84 @@ struct Declare {
     for warning in DeclareAdvice.warnings(for: queue, on: version) { console.warning(warning) }
   }
 
-  /// Declares one queue as the options say, and registers it.
-  private func declareQueue(
-    _ name: String, isNew: Bool, registryWriter: QueueRegistryWriter, on connection: Connection
-  ) throws {
+  /// Declares one queue as the options say.
+  ///
+  /// - Returns: The declaration that the broker has accepted. If no option sets a property, that is only the name and
+  ///   the type of a work queue that was created, and nil for any other queue.
+  private func declareQueue(_ name: String, isNew: Bool, on connection: inout Connection) throws -> Queue? {
     let delayQueue = DelayQueue(name: name)
-    if let queue = queueSettings.declaration(named: name) {
+    guard queueSettings.declaration(named: name) != nil else {
+      guard isNew else { return nil }
+      let workQueue: QueueSetup.Target = .queue(name, type: try preferredType(), isKnownMissing: true)
+      let resolved: QueueSetup.ResolvedQueue = try Connection.setUp(
+        delayQueue.map { .delayQueue($0) } ?? workQueue, on: &connection, guardedBy: newQueueGuard)
+      guard case .created(_, let type) = resolved.event else { return nil }
+      return Queue(name: name, type: type)
+    }
+    var request: WorkQueueRequest = queueSettings.request(named: name, preferredType: try preferredType())
+    if let delayQueue {
       // A delay queue gets the properties that its name implies, and not the options' properties. Otherwise it would
       // not dead-letter its tasks to the work queue.
       let version = BrokerVersion(serverVersion: connection.serverVersion)
-      let delayDeclaration =
-        isClassic ? delayQueue?.declaration.asClassic : delayQueue?.declaration(on: version)
-      try declare(delayDeclaration ?? queue, on: connection)
-      if isNew, queue.isDurable { newQueueGuard.add(name, createdOn: connection) }
-    } else if isNew {
-      try connection.setUp(
-        delayQueue.map { .delayQueue($0) } ?? .queue(name, isKnownMissing: true), guardedBy: newQueueGuard)
+      let declaration: Queue =
+        queueSettings.type == .classic
+        ? delayQueue.declaration.asClassic : delayQueue.declaration(on: version)
+      request = WorkQueueRequest(declaration, preferredType: nil, hasRawArguments: true)
     }
-    if isNew, queueSettings.isWorthListing { registryWriter.registerCreatedQueue(name) }
-    // An existing queue is registered, too, because its creator may have been an earlier version.
-    if let delayQueue, delayQueue.purpose == .delay { registryWriter.registerDelayQueue(delayQueue) }
+    let queue: Queue = try QueueDeclarer(request: request).declare(on: &connection)
+    if isNew, queue.isDurable { newQueueGuard.add(name, createdOn: connection) }
+    return queue
   }
 
-  /// Declares the queue of `--dead-letter`, which a delay queue ignores.
+  /// Declares the queue of `--dead-letter`, and returns its name if that queue is new.
   private func declareDeadLetterQueue(
-    of name: String, registryWriter: QueueRegistryWriter, on connection: Connection
-  ) throws {
-    guard DelayQueue(name: name) == nil, let deadLetterQueue = queueSettings.deadLetter?.queue(for: name)
-    else { return }
+    of queue: Queue, registryWriter: QueueRegistryWriter, on connection: inout Connection
+  ) throws -> String? {
+    guard let name = queueSettings.deadLetter?.queue(for: queue.name) else { return nil }
     // Only a quorum queue gets a quorum queue for its dead letters. When RabbitMQ starts, it dead-letters the oldest
     // tasks of a classic queue that is over its length limit, and loses them if their target is a quorum queue.
     // `RestartTests` restarts each supported RabbitMQ with such a queue.
-    let isQuorum = try detectQuorumType(ofQueue: name, on: connection)
-    let otherTarget = QueueSetup.Target.queue(deadLetterQueue, type: isClassic ? .classic : nil)
-    try connection.setUp(isQuorum ? .failedQueue(deadLetterQueue) : otherTarget, guardedBy: newQueueGuard)
-    if deadLetterQueue != name { registryWriter.registerRelatedQueue(deadLetterQueue, of: name) }
+    let isQuorum: Bool = try type(of: queue, on: connection) == .quorum
+    let plainType: QueueType? = queue.arguments.queueType == .classic ? .classic : nil
+    let resolved: QueueSetup.ResolvedQueue = try Connection.setUp(
+      isQuorum ? .failedQueue(name) : .plainQueue(name, type: plainType), on: &connection,
+      guardedBy: newQueueGuard)
+    if name != queue.name { registryWriter.registerRelatedQueue(name, of: queue.name) }
+    return resolved.isNew ? name : nil
   }
 
-  /// Warns about the options that lose tasks, most of them in only one type of queue, which may be the default type.
+  /// Returns the type of a declared queue, and asks the broker if the virtual host's default type applies.
+  private func type(of queue: Queue, on connection: Connection) throws(AMQPError) -> QueueType? {
+    if let type = queue.arguments.queueType { return type }
+    return try connection.revealedType(ofQueue: queue.name)
+  }
+
+  /// Warns if a new durable queue is classic only because the options rule out the default queue.
+  private func warnAboutPowerCuts(inNewQueue name: String, on connection: Connection) throws(AMQPError) {
+    let request: WorkQueueRequest = queueSettings.request(named: name, preferredType: nil)
+    guard request.excludesDefaultQueue, request.queue.arguments.queueType == nil,
+      BrokerVersion(serverVersion: connection.serverVersion)?.classicQueuesSkipFsync == true,
+      try connection.revealedType(ofQueue: name) != .quorum
+    else { return }
+    console.warning(DeclareAdvice.powerCutWarning(forClassicQueue: name))
+  }
+
+  /// Warns about the properties that lose tasks, most of them in only one type of queue.
   ///
   /// A delay queue gets no warning, because it ignores the options.
-  private func warnAboutLosses(in name: String, isNew: Bool, on connection: Connection) throws(AMQPError) {
-    guard let queue = queueSettings.declaration(named: name), DelayQueue(name: name) == nil else { return }
+  private func warnAboutLosses(in queue: Queue, isNew: Bool, on connection: Connection) throws(AMQPError) {
+    guard DelayQueue(name: queue.name) == nil else { return }
     if isNew, let warning = DeclareAdvice.zeroLimitWarning(forNew: queue) { console.warning(warning) }
     let classicWarning = DeclareAdvice.restartWarning(ifClassic: queue)
     let version = BrokerVersion(serverVersion: connection.serverVersion)
     let quorumWarnings = [
-      queue.arguments["x-expires"].map { _ in DeclareAdvice.expiryWarning(forQuorumQueue: name) },
+      queue.arguments["x-expires"].map { _ in DeclareAdvice.expiryWarning(forQuorumQueue: queue.name) },
       isNew ? DeclareAdvice.refusedCopyWarning(ifQuorum: queue, on: version) : nil,
     ].compactMap(\.self)
     guard classicWarning != nil || !quorumWarnings.isEmpty else { return }
-    var type = queue.arguments.queueType
-    if type == nil { type = try detectQuorumType(ofQueue: name, on: connection) ? .quorum : .classic }
+    let type: QueueType = try type(of: queue, on: connection) ?? .classic
     if type == .classic, let classicWarning { console.warning(classicWarning) }
     if type == .quorum { for warning in quorumWarnings { console.warning(warning) } }
-  }
-
-  private func warnIfTypeVariableIsIgnored(forCreatedQueues names: [String]) {
-    let untypedNames = names.filter {
-      DelayQueue(name: $0) == nil && queueSettings.declaration(named: $0)?.arguments.queueType == nil
-    }
-    guard Environment["WORKQ_QUEUE_TYPE"] != nil, !untypedNames.isEmpty else { return }
-    console.warning(
-      "WORKQ_QUEUE_TYPE does not apply to declare, so \(Quoted.names(untypedNames)) got the broker's default type "
-        + "(to choose the type of a new queue, use --type)")
   }
 
   private func warnIfConsumerTimeoutIsIgnored(forExistingQueue name: String, on connection: Connection) {
@@ -159,33 +192,6 @@ struct Declare {
         forExisting: queue, in: connection.address.vhost, on: version)
     else { return }
     console.warning(warning)
-  }
-
-  /// Finds out whether a queue is a quorum queue.
-  ///
-  /// Without `--type`, the virtual host's default type applies, so this method asks the broker with `basic.consume`.
-  private func detectQuorumType(ofQueue name: String, on connection: Connection) throws(AMQPError) -> Bool {
-    if let type = queueSettings.type { return type == .quorum }
-    do throws(AMQPError) {
-      return try connection.detectType(ofQueue: name) == .quorum
-    } catch {
-      // A user who may declare a queue does not always have the read permission that `basic.consume` needs.
-      guard error.kind == .accessRefused else { throw error }
-      return false
-    }
-  }
-
-  /// Sends `queue.declare`, and turns a permanent refusal into a failure that explains it.
-  private func declare(_ queue: Queue, on connection: Connection) throws {
-    do throws(AMQPError) {
-      try connection.perform(.declare(queue))
-    } catch {
-      guard !error.isTransient else { throw error }
-      let location = connection.address.location
-      guard let mismatch = error.mismatch else { throw Failure(declareError: error, at: location) }
-      let difference = try QueueDifference.find(mismatch, declaration: queue, on: connection)
-      throw Failure(difference, of: queue, at: location)
-    }
   }
 
   private func bind(_ name: String, to binding: Binding, on connection: Connection) throws {
@@ -211,21 +217,29 @@ struct Declare {
     }
   }
 
-  /// Prints a queue's counts, and with `--recreate` its `outcome`, after the warnings about that queue.
+  /// Prints a queue's counts, and with `--recreate` its `outcome`, after the warnings about its accepted `declaration`.
   func report(
-    _ status: Queue.Status, isNew: Bool, outcome: Recreate.Outcome? = nil, on connection: Connection
+    _ status: Queue.Status, declaration: Queue?, isNew: Bool, outcome: Recreate.Outcome? = nil,
+    on connection: Connection
   ) throws(AMQPError) {
-    try warnAboutLosses(in: status.name, isNew: isNew, on: connection)
+    if let declaration { try warnAboutLosses(in: declaration, isNew: isNew, on: connection) }
     if !isNew { warnIfConsumerTimeoutIsIgnored(forExistingQueue: status.name, on: connection) }
     console.debug("the type of '\(status.name)' is \(fetchTypeDescription(of: status.name, on: connection))")
-    // Scripts match the plural.
+    // Scripts match the plural, and the end of the line.
     let noun: String = status.consumerCount == 1 && Console.stdoutIsTerminal ? "consumer" : "consumers"
+    var typeNote: String = ""
+    if isNew, outcome == nil, Console.stdoutIsTerminal,
+      let type = try type(of: declaration ?? Queue(name: status.name), on: connection)
+    {
+      typeNote = " (new \(type.rawValue) queue)"
+    }
     let change: String = outcome.map { "\($0.rawValue), " } ?? ""
     console.print(
       json: [
         .queue: status.name, .waiting: status.readyCount, .consumers: status.consumerCount,
         .created: isNew && outcome != .recreated, .recreated: outcome.map { $0 == .recreated },
       ],
-      orText: "\(status.name): \(change)\(status.readyCount) waiting, \(status.consumerCount) \(noun)")
+      orText:
+        "\(status.name): \(change)\(status.readyCount) waiting, \(status.consumerCount) \(noun)\(typeNote)")
   }
 }

@@ -3,7 +3,7 @@ internal import WorkQueue
 
 /// Warnings about options of `declare` that have another effect than their user expects.
 enum DeclareAdvice {
-  static let conversionRecipe: String = "'Convert a queue to a quorum queue' in docs/recipes.md"
+  static let changeRecipe: String = "'Change a quorum queue' in docs/recipes.md"
   static let lengthLimits: [String] = ["x-max-length", "x-max-length-bytes"]
   /// The delivery limit that is as good as none, because a worker that exits every minute needs two years to reach it.
   private static let unreachableDeliveryLimit: Int64 = 1_000_000
@@ -14,6 +14,11 @@ enum DeclareAdvice {
       return nil
     }
     return "declaring '\(ConnectionSettings.defaultQueue)', because '\(name)' is the value of --dead-letter"
+  }
+
+  /// Returns the warning about a classic queue that was created because the options rule out the default queue.
+  static func powerCutWarning(forClassicQueue name: String) -> String {
+    "with these options, '\(name)' is a classic queue, so a power cut of the broker can lose its newest tasks"
   }
 
   /// Returns the warning about a quorum queue with `x-expires`.
@@ -153,18 +158,20 @@ enum DeclareAdvice {
 
 extension Failure {
   /// Explains that a queue exists with other properties than its declaration has.
-  init(_ difference: QueueDifference, of queue: Queue, at location: String) {
+  ///
+  /// `existingType` is nil if the broker does not reveal the queue's type.
+  init(_ difference: QueueDifference, of queue: Queue, existingType: QueueType?, at location: String) {
     let type: QueueType? = queue.arguments.queueType
-    let options: String = type == nil ? "--type and --recreate" : "--recreate"
+    let classicAdvice: String =
+      "to change a classic queue, add \(type == nil ? "--type and " : "")--recreate; "
     let conversion: String =
-      switch (difference.name, difference.value) {
+      switch existingType {
       case _ where type == .stream || DelayQueue(name: queue.name) != nil: ""
-      case ("--type", "'stream'"): ""
-      case ("--type", "'quorum'") where type == nil: "add --type quorum; "
-      case ("--type", "'quorum'"): "to change it, see \(DeclareAdvice.conversionRecipe); "
-      case (let option, _) where option != "--type" && type == .quorum:
-        "to change a classic queue, add --recreate; for a quorum queue, see \(DeclareAdvice.conversionRecipe); "
-      default: "to change a classic queue, add \(options); "
+      case .stream: ""
+      case .quorum where type == nil && difference.name == "--type": "add --type quorum; "
+      case .quorum: "to change it, see \(DeclareAdvice.changeRecipe); "
+      case .classic: classicAdvice
+      default: "\(classicAdvice)for a quorum queue, see \(DeclareAdvice.changeRecipe); "
       }
     self.init(
       .configuration,

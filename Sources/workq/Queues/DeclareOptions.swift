@@ -33,9 +33,9 @@ extension Declare {
       name: "declare", summary: "Make sure that queues exist", operands: .list("queue", atMost: nil),
       examples: """
         $ workq declare                create task_queue if it is missing
-        $ workq declare mail --type quorum
-                                       its tasks survive a power cut
-        $ workq declare mail --type quorum --recreate
+        $ workq declare mail --type classic
+                                       for programs that declare it without a type
+        $ workq declare mail --type classic --max-priority 10 --recreate
                                        change a queue; stop its publishers first
         $ workq declare jobs --max-length 1000 --dead-letter
                                        also create jobs.failed, for dead letters
@@ -46,6 +46,8 @@ extension Declare {
         workq creates the queues that are missing, and prints how many waiting tasks and consumers each has. \
         If you give properties, and an existing queue has others, workq names a difference, and exits with 78. \
         A difference in an --arg goes unnoticed if the broker does not know that argument.
+        Without a type, a new queue keeps its tasks through a power cut: from RabbitMQ 3.13 on, it is a quorum \
+        queue with two safeguards; see THE DEFAULT QUEUE in workq-queues(7).
         To change the type or other properties of a classic queue, add --recreate. For the TTL, lengths and \
         dead letters of any queue, you can use a RabbitMQ policy instead.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
@@ -127,8 +129,8 @@ extension Declare {
           "type", valueName: "type", complete: .values(QueueSettings.types), common: true,
           summary: "Type: classic, quorum or stream",
           details: """
-            A classic queue is stored on one node, and can lose its newest tasks in a power cut. A quorum queue keeps \
-            them, and can have replicas in a cluster. A stream keeps tasks after they are read, so `workq work` refuses \
+            A queue that is created with a type can be shared, but lacks the default queue's safeguards. A classic queue \
+            can lose its newest tasks in a power cut. A stream keeps tasks after they are read, so `workq work` refuses \
             it, and exits with 78.
             """,
           apply: setWordArgument("x-queue-type", allowed: QueueSettings.types)),
@@ -148,7 +150,7 @@ extension Declare {
           "overflow", valueName: "how", complete: .values(QueueSettings.overflowModes), common: true,
           summary: "When full: drop-head or reject-publish",
           details:
-            "`drop-head`, the default, drops the oldest task. With `reject-publish`, `publish` exits with 75.",
+            "`drop-head`, the default with a length limit, drops the oldest task. With `reject-publish`, `publish` exits with 75.",
           apply: setWordArgument("x-overflow", allowed: QueueSettings.overflowModes)),
         .value(
           "message-ttl", valueName: "duration", common: true, summary: "Expire tasks after this time",
@@ -188,7 +190,7 @@ extension Declare {
           apply: setIntegerArgument("x-delivery-limit")),
         .flag(
           "single-active-consumer", summary: "Deliver to one consumer at a time; the others stand by",
-          details: "To run tasks in order, add --type quorum."
+          details: "To run tasks in order, use a quorum queue."
         ) {
           $0.declare.queue.arguments["x-single-active-consumer"] = .boolean(true)
         },

@@ -76,6 +76,13 @@ struct QueueSettings: Equatable {
     let setsProperty = isDurable || queue != Queue(name: name)
     return setsProperty ? queue : nil
   }
+
+  /// Returns the options as a request for a work queue; `preferredType` is the value of WORKQ_QUEUE_TYPE.
+  func request(named name: String, preferredType: QueueType?) -> WorkQueueRequest {
+    WorkQueueRequest(
+      declaration(named: name) ?? Queue(name: name), preferredType: preferredType,
+      hasRawArguments: !extraArguments.isEmpty)
+  }
 }
 
 // MARK: Names and values of the options

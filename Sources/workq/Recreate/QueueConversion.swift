@@ -63,7 +63,7 @@ final class QueueConversion {
 
   private func emptyAndDeleteQueue() throws {
     // After the deletion, the new queue could not be changed again if the broker refused its dead-letter queue.
-    try plan.declare.declareAndFlushDeadLetterQueue(of: plan.name, on: connection)
+    try plan.declare.declareAndFlushDeadLetterQueue(of: plan.declaration, on: &connection)
     if try connection.status(ofQueue: plan.temporaryName) == nil { try createTemporaryQueue() }
     storedCount = try moveAll(from: plan.name, to: plan.temporaryName, quietPeriod: Self.quietPeriod)
     try checks.checkKeepsTasks(of: [plan.temporaryName], on: &connection)
@@ -100,7 +100,7 @@ final class QueueConversion {
         .temporaryFailure,
         "another client has created it with other properties (stop its publishers and workers)")
     }
-    try plan.declare.declareAndFlush(plan.name, isNew: isNew, on: connection)
+    try plan.declare.declareAndFlush(plan.name, isNew: isNew, on: &connection)
   }
 
   /// Moves the tasks to the new queue, warns of those that a restart would take, and returns the number of all.

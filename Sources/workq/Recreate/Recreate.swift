@@ -37,7 +37,7 @@ struct Recreate {
     plan.declare.warnAboutProperties(of: [plan.name], on: connection)
     guard state == .different || isInterrupted else {
       try lock.release()
-      try plan.declare.declareAndFlush(plan.name, isNew: state == .missing, on: connection)
+      try plan.declare.declareAndFlush(plan.name, isNew: state == .missing, on: &connection)
       return try report(state == .missing ? .created : .unchanged, on: &connection)
     }
 
@@ -100,7 +100,8 @@ struct Recreate {
     guard let status = try Connection.verifiedStatus(ofQueue: plan.name, on: &connection) else {
       throw Failure(.configuration, message: "\(plan.address.location): no such queue: '\(plan.name)'")
     }
-    try plan.declare.report(status, isNew: outcome != .unchanged, outcome: outcome, on: connection)
+    try plan.declare.report(
+      status, declaration: plan.declaration, isNew: outcome != .unchanged, outcome: outcome, on: connection)
   }
 
   private func warnIfFailedQueueIsClassic(on connection: Connection) throws(AMQPError) {

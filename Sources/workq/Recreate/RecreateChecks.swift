@@ -48,7 +48,7 @@ struct RecreateChecks {
     guard let type = try connection.detectType(ofQueue: plan.name), type != .classic else { return }
     let advice: String =
       type == .quorum
-      ? " (for limits, a TTL or dead letters, use a RabbitMQ policy, or see \(DeclareAdvice.conversionRecipe))"
+      ? " (for limits, a TTL or dead letters, use a RabbitMQ policy, or see \(DeclareAdvice.changeRecipe))"
       : ""
     throw plan.refusal(
       .configuration,

@@ -33,16 +33,21 @@ struct RecreatePlan {
     settings.declare.queue.extraArguments += usualArguments.entries.filter { arguments[$0.name] == nil }
   }
 
-  /// Sends `queue.declare`, and returns false if the queue exists with other properties.
+  /// Sends `queue.declare`, and returns false if the queue exists with properties that the options do not accept.
   func declareUnlessDifferent(on connection: Connection) throws -> Bool {
-    do throws(AMQPError) {
-      try connection.perform(.declare(declaration))
-      return true
-    } catch {
-      guard !error.isTransient else { throw error }
-      guard error.mismatch != nil else { throw Failure(declareError: error, at: address.location) }
-      return false
+    let request: WorkQueueRequest = settings.declare.queue.request(named: name, preferredType: nil)
+    for declaration in request.acceptedDeclarations(
+      on: BrokerVersion(serverVersion: connection.serverVersion))
+    {
+      do throws(AMQPError) {
+        try connection.perform(.declare(declaration))
+        return true
+      } catch {
+        guard !error.isTransient else { throw error }
+        guard error.mismatch != nil else { throw Failure(declareError: error, at: address.location) }
+      }
     }
+    return false
   }
 
   // MARK: Messages

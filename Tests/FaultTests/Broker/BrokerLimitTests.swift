@@ -64,6 +64,8 @@ import Testing
 
   @Test(arguments: [false, true])
   func `pause does not vouch for a worker that has no connection for its answer`(isForced: Bool) throws {
+    // A quorum queue would still count the paused worker as a consumer.
+    try replaceByClassicQueue("q", at: host.broker)
     try publish(["a"], to: "q", at: host.broker)
     let worker = try startListeningWorker(script: "echo running; exec sleep 600")
     try worker.waitForOutput("running")
@@ -107,6 +109,8 @@ import Testing
   /// The broker samples the unacked tasks of its channels, until the source is empty.
   @Test(arguments: [["move", "q.failed", "q"], ["retry", "q"]])
   func `moving a whole queue keeps at most 500 tasks unacked`(arguments: [String]) throws {
+    // The statistics of a quorum queue are seconds old.
+    try classicQueue("q.failed", at: host.broker)
     try publish((1...5000).map { "\($0)" }, to: "q.failed", at: host.broker)
     let key = "{peak, <<\"\(host.name)\">>}"
     try Broker.shared.evaluate(

@@ -111,7 +111,7 @@ import Testing
     let other = cluster.nodes[1]
     let scratch = try ScratchDirectory()
     let spool = "\(scratch.path)/spool"
-    try expect(Program.workq("declare", queue).at(home).run().status, equals: 0)
+    try classicQueue(queue, at: home)
     let worker = try Program.workq("work", "-q", queue, "--count", "4", "--", "cat").at(other).start()
     try waitUntil("the worker consumes") { try consumers(of: queue, at: other) == 1 }
     try home.stop()

@@ -13,7 +13,7 @@ struct PowerCutTests {
     return try shell(preamble + script, directory, at: broker).succeed().outputLines
   }
 
-  @Test(.long) func quorumQueuesKeepTasksOfEveryState() throws {
+  @Test(.long) func defaultQueuesKeepTasksOfEveryState() throws {
     let disk = try LoopDisk(megabytes: 1024)
     let scratch = try ScratchDirectory()
     let broker = try Broker.start { directory in
@@ -26,7 +26,7 @@ struct PowerCutTests {
     let queues = [
       "waiting", "large", "running", "spooled", "delayed", "due", "retry", "parked", "retried", "read",
     ]
-    try sh("workq declare \(queues.joined(separator: " ")) --type quorum", in: scratch.path, at: broker)
+    try sh("workq declare \(queues.joined(separator: " "))", in: scratch.path, at: broker)
     // The broker's installation is old in real life, and all that follows happens just before the cut.
     try broker.writeDefinitions()
     try sh("sync -f .", in: disk.path, at: broker)
@@ -47,7 +47,7 @@ struct PowerCutTests {
       """, in: scratch.path, at: broker)
     try running.waitForStart(of: 1)
     try expectWaiting(in: "due", at: broker, equals: 5)
-    try sh("workq declare new --type quorum; publish new", in: scratch.path, at: broker)
+    try sh("publish new", in: scratch.path, at: broker)
 
     try broker.kill()
     try disk.cutPower()

@@ -11,11 +11,11 @@ import Testing
     throws
   {
     let broker = try DisposableBroker.get()
-    let queue = freshQueue()
+    let queue = try classicQueue(at: broker)
     let busy = freshQueue()
     let full = freshQueue("full")
     let limit = ["--max-length", "3", "--overflow", "reject-publish", "--dead-letter"]
-    try Program.workq(["declare", full] + limit).at(broker).succeed()
+    try Program.workq(["declare", full, "--type", "classic"] + limit).at(broker).succeed()
     try publish(["1.", "2.", "3."], to: full, at: broker)
     let killed = try Program.workq("work", "--fake", "--dot", "1h", "-q", full).at(broker).start()
     try killed.waitForOutput("Received")

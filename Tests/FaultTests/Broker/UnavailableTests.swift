@@ -130,6 +130,7 @@ import Testing
   }
 
   @Test(.everyVersion) func `a worker waits for a queue in exclusive use only with --retry-for`() throws {
+    try replaceByClassicQueue(queue, at: inVhost)
     let holder = try Peer.exclusiveConsumer(of: queue, at: inVhost)
     let refused = try Program.workq("work", "-q", queue, "--drain", "--", "true").at(inVhost).run()
     #expect(refused.status == 75, "\(refused.error)")

@@ -8,7 +8,7 @@ import Testing
   private let certificates: Certificates
   private let queue = freshQueue("trust")
   /// The only message that a successful publish prints, since its connection causes no warnings.
-  private var created: String { "declared the missing queue '\(queue)'" }
+  private var created: String { get throws { try Broker.shared.reportOfNewQueue(queue) } }
   /// The TLS servers of this test, which are terminated when this object is deallocated.
   private var peers: [RunningProgram] = []
 
@@ -68,7 +68,7 @@ import Testing
     let (status, message) = try publish(
       try TLSBroker.url(host: host), ["--cacert", certificates("ca.pem")])
     #expect(status == 0)
-    #expect(message == created)
+    try expect(message, equals: created)
     try expectWaiting(in: queue, at: TLSBroker.shared.get(), equals: 1)
   }
 
@@ -94,7 +94,7 @@ import Testing
     program.environment["SSL_CERT_FILE"] = certificates("ca.pem")
     let result = try program.run()
     #expect(result.status == 0, "\(result.error)")
-    #expect(result.error == "workq: \(created)\n")
+    try expect(result.error, equals: "workq: \(created)\n")
   }
 
   @Test func `reads cacertfile, server_name_indication and verify from the URL`() throws {
@@ -126,7 +126,7 @@ import Testing
   @Test func `--insecure and verify=verify_none accept an untrusted certificate`() throws {
     let (status, message) = try publish(try TLSBroker.url(), ["--insecure"])
     #expect(status == 0)
-    #expect(message == created)
+    try expect(message, equals: created)
     try expect(publish(try TLSBroker.url("?verify=verify_none"), []).status, equals: 0)
   }
 
@@ -293,7 +293,7 @@ import Testing
   @Test func `logs in by client certificate when the URL has auth_mechanism=external`() throws {
     let (status, message) = try publish(try TLSBroker.url("?auth_mechanism=external"), clerk("clerk"))
     #expect(status == 0)
-    #expect(message == created)
+    try expect(message, equals: created)
     let task = try #require(drain(queue, at: TLSBroker.shared.get()).first)
     #expect(task.text == "task")
     let user = try publish(

@@ -9,7 +9,7 @@ import Testing
   @Test(.everyVersion, arguments: ["", ".converting"])
   func `a crash of the broker during either move loses no task`(sourceSuffix: String) throws {
     let broker = try DisposableBroker.get()
-    let queue = freshQueue()
+    let queue = try classicQueue(at: broker)
     try publish(Self.tasks, to: queue, at: broker)
     let recreate = Program.workq("declare", queue, "--type", "quorum", "--recreate", "--force").at(broker)
     let run = try recreate.start()
@@ -28,7 +28,7 @@ import Testing
 
   @Test func `after a lost connection, the tasks move back and nothing is deleted`() throws {
     let broker = try DisposableBroker.get()
-    let queue = freshQueue()
+    let queue = try classicQueue(at: broker)
     try publish(Self.tasks, to: queue, at: broker)
     let run = try Program.workq("declare", queue, "--type", "quorum", "--recreate", "--force").at(broker)
       .start()

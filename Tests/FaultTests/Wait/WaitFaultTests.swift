@@ -63,6 +63,8 @@ import Testing
   }
 
   @Test func `a queue that does not answer is not an empty one`() throws {
+    try replaceByClassicQueue(queue, at: broker)
+    try publish(["1", "2", "3"], to: queue, at: broker)
     let wait = try startWait()
     try broker.suspend(classicQueue: queue)
     try wait.waitForError("the queue does not answer; its node may be down; still waiting")

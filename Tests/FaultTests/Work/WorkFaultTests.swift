@@ -139,6 +139,8 @@ import Testing
   }
 
   @Test func `a stop requeues thousands of prefetched tasks, and acks the task that was running`() throws {
+    // A quorum queue limits `--prefetch 0` to 2,000 tasks.
+    try classicQueue(queue)
     let gate = try NamedPipe()
     try publish((0...6000).map(String.init), to: queue)
     let worker = try worker(

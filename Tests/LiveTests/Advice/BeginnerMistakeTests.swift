@@ -177,10 +177,10 @@ import Testing
 
   @Test func `a new queue is named, and that --queue takes no list or only one name`() throws {
     let list = try Program.workq("publish", "-q", "\(queue),low", "x").run()
-    #expect(
-      list.error
-        == "workq: declared the missing queue '\(queue),low' "
-        + "(--queue accepts only one name; to add other queues, use 'work --also')\n")
+    try expect(
+      list.error,
+      equals: "workq: \(Broker.shared.reportOfNewQueue("\(queue),low")); "
+        + "--queue accepts only one name (to add other queues, use 'work --also')\n")
     let text = try seen(["publish", "-q", "high", "-q", queue, "x"])
     #expect(text.contains("--queue was given twice; using the last one, '\(queue)'"), "\(text)")
   }
@@ -191,10 +191,11 @@ import Testing
   }
 
   @Test func `publish says that a priority has no effect in the queue that it creates`() throws {
-    let result = try publish("--priority", "9", "x")
+    let publish = Program.workq("publish", "-q", queue, "--priority", "9", "x").creatingClassicQueues()
+    let result = try publish.succeed()
     let advice = "workq declare --type classic --max-priority 10 --recreate \(queue)"
     #expect(result.error.contains(advice), "\(result.error)")
-    try expect(publish("--priority", "9", "x").error, equals: "")
+    try expect(publish.succeed().error, equals: "")
   }
 
   @Test(arguments: ["q", "-q"])
@@ -212,7 +213,8 @@ import Testing
 
   @Test func `the note on priorities has no command for a quorum queue`() throws {
     let note = try OwnVirtualHost().sh("WORKQ_QUEUE_TYPE=quorum workq publish -q q --priority 3 x").error
-    #expect(note.hasSuffix("where urgent tasks need 5 or more, or has priorities\n"), "\(note)")
+    #expect(note.contains(/--priority .* in the quorum queue 'q'/), "\(note)")
+    #expect(!note.contains("workq declare"), "\(note)")
   }
 
   // MARK: Working

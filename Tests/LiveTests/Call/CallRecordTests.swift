@@ -57,7 +57,7 @@ import Testing
   @Test(.everyVersion) func `a call that a full queue refuses is sent again, and costs no other its answer`()
     throws
   {
-    let limit = ["--max-length", "1", "--overflow", "reject-publish"]
+    let limit = ["--type", "classic", "--max-length", "1", "--overflow", "reject-publish"]
     try expect(Program.workq(["declare", queue] + limit).run().status, equals: 0)
     let service = try service("sleep 0.5; cat", "--prefetch", "1")
     let result = try call("--lines", "-j", "4", "--retry-for", "30s", input: "1\n2\n3\n4\n")

@@ -105,17 +105,21 @@ import Testing
     let worker = try worker(queue, ["--url-file", urlFile.path] + options, script: script).start()
     try worker.waitForOutput("long")
     try waitUntil("the worker has a control queue with a consumer") {
-      try Broker.shared.queues().contains { try $0.hasPrefix("\(queue).worker.") && isConsumed($0) }
+      try Broker.shared.queues().contains {
+        try $0.hasPrefix("\(queue).worker.") && activeConsumerCount(of: $0) == 1
+      }
     }
     return worker
   }
 
-  private func isConsumed(_ controlQueue: String) throws -> Bool {
-    try Broker.shared.evaluate(
-      """
-      {ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"/">>, queue, <<"\(controlQueue)">>)),
-      length(rabbit_amqqueue:consumers(Q))
-      """) == "1"
+  /// Unlike a passive declare of a quorum queue, this does not count a cancelled consumer that still holds tasks.
+  private func activeConsumerCount(of queue: String) throws -> Int? {
+    Int(
+      try Broker.shared.evaluate(
+        """
+        {ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"/">>, queue, <<"\(queue)">>)),
+        length(rabbit_amqqueue:consumers(Q))
+        """))
   }
 
   @Test(.slow, .everyVersion, arguments: [true, false])
@@ -132,11 +136,14 @@ import Testing
     let result = try Program.workq("pause", queue, "--", "echo", "overlap").run()
     #expect(result.status == 1, "\(result.error)")
     #expect(result.output == "")
-    #expect(result.error.containsWhole("1 consumer does not answer"), "\(result.error)")
+    // A quorum queue also counts the worker's cancelled consumer, which still holds the task.
+    #expect(result.error.contains(/: (1 consumer does|2 consumers do) not answer/), "\(result.error)")
     #expect(worker.error.ranges(of: "ignoring the pause").count == 1, "\(worker.error)")
   }
 
   @Test func `a worker whose answers are refused stays paused if pause cannot see it as a consumer`() throws {
+    // A quorum queue would count the worker as long as it holds a task.
+    try replaceByClassicQueue(queue)
     let file = try TemporaryFile(url(password: "old"))
     let urgent = try emptyQueue("urgent")
     let worker = try startListeningWorker(
@@ -211,7 +218,7 @@ import Testing
     try changePasswordAtBroker()
     try publish(["short"], to: queue)
     try worker.waitForError("taking no new tasks", within: 180)
-    try waitUntil("the worker has cancelled its consumer") { try consumers(of: queue) == 0 }
+    try waitUntil("the worker has cancelled its consumer") { try activeConsumerCount(of: queue) == 0 }
     try publish(["later"], to: queue)
     return (worker, next)
   }

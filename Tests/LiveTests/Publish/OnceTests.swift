@@ -92,7 +92,9 @@ import Testing
     let missing = try publish("--no-declare", "a").run()
     #expect(missing.status == 78)
     #expect(missing.error.contains("(to create it, leave out --no-declare)"), "\(missing.error)")
-    try Program.workq("declare", queue, "--max-length", "1", "--overflow", "reject-publish").succeed()
+    try Program.workq(
+      "declare", queue, "--type", "classic", "--max-length", "1", "--overflow", "reject-publish"
+    ).succeed()
     try expect(publish("a").run().status, equals: 0)
     try expect(publish("b").run().status, equals: 75)
     try expect(drain(queue).map(\.text), equals: ["a"])

@@ -64,9 +64,8 @@ import Testing
     let lines = (0..<300).map { #"{"body": "\#($0)", "queue": "\#(queue)-\#($0 % 3)"}"# }
     let publish = try jsonl(lines)
     #expect(publish.status == 0, "\(publish.error)")
-    #expect(
-      publish.error == (0..<3).map { "workq: declared the missing queue '\(queue)-\($0)'\n" }.joined(),
-      "\(publish.error)")
+    let reports = try (0..<3).map { try "workq: \(Broker.shared.reportOfNewQueue("\(queue)-\($0)"))\n" }
+    #expect(publish.error == reports.joined(), "\(publish.error)")
     for index in 0..<3 {
       let bodies = try drain("\(queue)-\(index)").compactMap { Int($0.text) }
       #expect(bodies.sorted() == Array(stride(from: index, to: 300, by: 3)))
@@ -126,7 +125,7 @@ import Testing
     let publish = try Program.workq("publish", "--no-confirm", "-l", "-q", queue).run(
       input: Array(lines.utf8))
     #expect(publish.status == 0, "\(publish.error)")
-    #expect(publish.error == "workq: declared the missing queue '\(queue)'\n")
+    try expect(publish.error, equals: "workq: \(Broker.shared.reportOfNewQueue(queue))\n")
     try expect(drain(queue).compactMap { Int($0.text) }.sorted(), equals: Array(0..<count))
   }
 

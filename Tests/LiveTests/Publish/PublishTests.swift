@@ -30,7 +30,7 @@ import Testing
     let full = freshQueue("full")
     let other = freshQueue("other")
     let key = UUID().uuidString
-    let limit = ["--max-length", "1", "--overflow", "reject-publish"]
+    let limit = ["--type", "classic", "--max-length", "1", "--overflow", "reject-publish"]
     try Program.workq(["declare", full, "--bind", "amq.direct:\(key)"] + limit).succeed()
     try Program.workq("declare", other, "--bind", "amq.direct:\(key)").succeed()
     for status in [0, 75] as [Int32] {

@@ -152,7 +152,8 @@ import Testing
   }
 
   @Test(.slow, .long) func `publish --wait learns that its task is gone`() throws {
-    try host.workq("declare", "mail").succeed()
+    // Without a worker, a quorum queue of RabbitMQ 4.3 may be delaying a retry.
+    try classicQueue("mail", at: host.broker)
     let publisher = try host.workq("publish", "-q", "mail", "-H", "to=bob", "--wait", "hello").start()
     try waitUntil("the task waits") { try waiting(in: "mail", at: host.broker) == 1 }
     try host.workq("purge", "mail", "--match", "to=bob", "-f").succeed()

@@ -39,7 +39,7 @@ import Testing
   }
 
   @Test func `purge keeps unacknowledged tasks and reports that it does not remove them`() throws {
-    let queue = try queue(0)
+    let queue = try queue(0, "--type", "classic")
     let worker = try Program.workq("work", "-q", queue, "--dot", "60s").start()
     try expect(Program.workq("publish", "-q", queue, "held.").run().status, equals: 0)
     try worker.waitForOutput("Received 'held.'")
@@ -60,7 +60,7 @@ import Testing
   @Test func `purge --delete --if-unused keeps the queue of a worker that stops and still runs a task`()
     throws
   {
-    let queue = try queue(1)
+    let queue = try queue(1, "--type", "classic")
     let gate = try NamedPipe()
     // With room in its prefetch, a stopping worker cancels its consumer before its running task ends.
     let worker = try worker(queue, ["--prefetch", "2"], script: "head -c 1 '\(gate.path)'").start()
@@ -80,7 +80,7 @@ import Testing
   }
 
   @Test func `purge --delete --if-empty deletes a queue only when it is empty`() throws {
-    let queue = try queue(1)
+    let queue = try queue(1, "--type", "classic")
     let refused = try Program.workq("purge", "--force", "--delete", "--if-empty", queue).run()
     #expect(refused.status == 75)
     #expect(refused.error.contains("not empty"))
@@ -92,7 +92,7 @@ import Testing
   }
 
   @Test func `purge --delete --if-unused needs no permission to read the queue`() throws {
-    let queue = try queue(1)
+    let queue = try queue(1, "--type", "classic")
     try Broker.shared.forUser(read: "^$") { broker in
       let result = try Program.workq("purge", "--force", "--delete", "--if-unused", queue).at(broker).run()
       #expect(result.status == 0, "\(result.error)")
@@ -115,7 +115,7 @@ import Testing
     type: String, condition: String, status: Int32, reason: String
   ) throws {
     let queue = try queue(1, "--type", type)
-    let other = try self.queue(0)
+    let other = try classicQueue()
     let refused = try Program.workq("purge", "--force", "--delete", condition, other, queue).run()
     #expect(refused.status == status, "\(refused.error)")
     #expect(refused.error.contains(reason), "\(refused.error)")
@@ -275,7 +275,7 @@ import Testing
   }
 
   @Test func `--if-empty counts the tasks in a worker, but not an idle worker`() throws {
-    let queue = try emptyQueue()
+    let queue = try classicQueue()
     let gate = try NamedPipe()
     let person = try Program.workq("purge", queue, "--delete", "--if-empty").inTerminal().start()
     try person.waitForOutput("[y/N]")
@@ -286,7 +286,7 @@ import Testing
     try running.waitForStart(of: 1)
     try waitUntil("the worker has all tasks") { try waiting(in: queue) == 0 }
     let purge = Program.workq("purge", queue, "--delete", "--if-empty", "--force")
-    let empty = try emptyQueue()
+    let empty = try classicQueue()
     let result = try Program.workq(purge.arguments + [empty]).run()
     #expect(result.output == "\(empty): 0 removed, deleted\n")
     #expect(result.status == 75)
@@ -299,7 +299,7 @@ import Testing
   }
 
   @Test func `--if-empty deletes in silence without the permission to ask the workers`() throws {
-    let queue = try emptyQueue()
+    let queue = try classicQueue()
     try Broker.shared.forUser(write: "^amq.default$") { user in
       try expect(
         Program.workq("purge", queue, "--delete", "--if-empty", "-f").at(user).succeed().error, equals: "")
@@ -308,7 +308,7 @@ import Testing
   }
 
   @Test func `--if-empty asks again if a worker has missed the first request`() throws {
-    let queue = try queue(1)
+    let queue = try queue(1, "--type", "classic")
     let gate = try NamedPipe()
     let running = try worker(queue, ["-v"], script: "read -r line <\(gate.path)").start()
     try running.waitForStart(of: 1)

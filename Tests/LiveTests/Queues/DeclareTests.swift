@@ -100,10 +100,9 @@ import WorkQueue
     let result = try declare("--max-length", "6", queue)
     #expect(result.status == 78)
     #expect(result.output == "")
-    #expect(
-      result.error.hasSuffix(
-        "its --max-length is \(value) (to change a classic queue, add --type and --recreate; "
-          + "to use it as it is: workq declare \(queue))\n"), "\(result.error)")
+    let advice = "its --max-length is \(value) (to change a classic queue, add --type and --recreate; "
+    #expect(result.error.contains(advice), "\(result.error)")
+    #expect(result.error.hasSuffix("; to use it as it is: workq declare \(queue))\n"), "\(result.error)")
   }
 
   @Test(.everyVersion, arguments: [("classic", "quorum"), ("quorum", "stream"), ("stream", "classic")])
@@ -237,7 +236,7 @@ import WorkQueue
 
   @Test(.everyVersion) func `declare reports options that the broker's version does not support`() throws {
     let version = try Broker.shared.version
-    let classic = try declare("--consumer-timeout", "1h", freshQueue())
+    let classic = try declare("--type", "classic", "--consumer-timeout", "1h", freshQueue())
     let isRefused = version >= RabbitMQVersion(4, 3)
     #expect(classic.status == (isRefused ? 78 : 0))
     if version < RabbitMQVersion(3, 12) {

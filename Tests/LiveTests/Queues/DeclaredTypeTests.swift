@@ -8,7 +8,8 @@ import Testing
   init() throws { host = try OwnVirtualHost() }
 
   @Test func `--verbose says the type of each queue, and needs no permission for that`() throws {
-    let result = try host.sh("workq declare safe --type quorum; workq declare -v plain safe")
+    let result = try host.sh(
+      "workq declare safe --type quorum; workq declare plain --type classic; workq declare -v plain safe")
     #expect(result.error.contains("the type of 'plain' is classic\n"))
     #expect(result.error.contains("the type of 'safe' is quorum\n"))
     try host.withUser(configure: ".*", write: "^$", read: "^$") { user in
@@ -17,18 +18,8 @@ import Testing
     }
   }
 
-  @Test func `one line says that WORKQ_QUEUE_TYPE has not applied to new queues`() throws {
-    let result = try host.sh(
-      """
-      export WORKQ_QUEUE_TYPE=quorum
-      workq declare a b; workq declare a; workq declare c --quiet; workq declare d --type classic
-      """)
-    #expect(result.error.hasPrefix("workq: WORKQ_QUEUE_TYPE does not apply to declare, so 'a' and 'b' got"))
-    #expect(result.error.split(separator: "\n").count == 1)
-  }
-
   @Test func `the refusal of --type quorum names the option that converts a queue`() throws {
-    try host.sh("workq declare q")
+    try host.sh("workq declare q --type classic")
     let result = try host.workq("declare", "q", "--type", "quorum").run()
     #expect(result.status == 78)
     #expect(result.error.contains("(to change a classic queue, add --recreate; "))

@@ -6,11 +6,13 @@ import Testing
   private static let rejects = ["--overflow", "reject-publish"]
 
   /// Runs `declare` for a new queue, in a new virtual host with this default type.
+  ///
+  /// An `--arg` leaves the type to the virtual host on every version of RabbitMQ.
   private func declare(_ options: [String], defaultType: String) throws -> (status: Int32, error: String) {
     let host = freshQueue("host")
     try Broker.shared.addVirtualHost(host, defaultQueueType: defaultType)
     defer { try? Broker.shared.deleteVirtualHost(host) }
-    let result = try Program.workq(["declare", "--vhost", host, "q"] + options).run()
+    let result = try Program.workq(["declare", "--vhost", host, "q", "--arg", "owner=tests"] + options).run()
     return (result.status, result.error)
   }
 

@@ -58,7 +58,7 @@ import Testing
     try fixture.recreate().succeed()
     let result = try fixture.recreate(["--dead-letter"]).run()
     #expect(result.status == 78)
-    #expect(result.error.contains("policy, or see 'Convert a queue to a quorum queue'"), "\(result.error)")
+    #expect(result.error.contains("policy, or see 'Change a quorum queue'"), "\(result.error)")
     try fixture.expectIntact(as: "quorum")
   }
 
@@ -95,7 +95,7 @@ import Testing
 
   @Test func `another program's classic queue with the temporary name keeps its tasks`() throws {
     let fixture = try RecreateFixture()
-    try publish(["foreign"], to: fixture.temporary)
+    try Peer.fill([fixture.temporary], with: ["foreign"], at: .shared)
     try expect(fixture.recreate(["--type", "classic"]).run().status, equals: 78)
     try expect(drain(fixture.temporary).map(\.text), equals: ["foreign"])
   }

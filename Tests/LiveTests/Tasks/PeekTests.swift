@@ -97,7 +97,8 @@ func bodies(_ queue: String, count: Int = 1_000_000) throws -> [String] {
   }
 
   @Test func `publish --jsonl accepts the output of peek --json`() throws {
-    let queue = freshQueue()
+    // A quorum queue would add a header to the task that was read.
+    let queue = try classicQueue()
     let publish = Program.workq("publish", "-q", queue, "-H", "n:=5", "--ttl", "1h", "--type", "t", "again")
     try expect(publish.run().status, equals: 0)
     let shown = try Program.workq("peek", "--json", queue).run()

@@ -39,7 +39,7 @@ import Testing
 
   @Test func `ignores a malformed TRACEPARENT and reports that with -v`() throws {
     let quiet = try publish(["task"], parent: "00-malformed", state: state)
-    #expect(quiet.error == "workq: declared the missing queue '\(queue)'\n")
+    try expect(quiet.error, equals: "workq: \(Broker.shared.reportOfNewQueue(queue))\n")
     try expect(headers(), equals: [:])
     let verbose = try publish(["-v", "task"], parent: "00-malformed")
     #expect(verbose.error.contains("ignoring TRACEPARENT: it does not follow W3C Trace Context"))

@@ -102,7 +102,7 @@ import Testing
       #"^\#(queue)(\.failed|\.retry\.[0-9]+ms|\.delay\.[0-9]+ms(\.[0-9]{4}w[0-9]{2})?)?$"#)
     let publish = try Program.workq("publish", "--delay", "300ms", "-q", queue, "task").at(user).run()
     #expect(publish.status == 0, "\(publish.error)")
-    #expect(publish.error == "workq: declared the missing queue '\(queue)'\n")
+    try expect(publish.error, equals: "workq: \(Broker.shared.reportOfNewQueue(queue))\n")
     let options = ["--count", "2", "--max-attempts", "2", "--retry-delay", "300ms"]
     let work = try worker(queue, options, script: "exit 1").at(user).run()
     #expect(work.error.containsWhole("0 done, 1 parked; "), "\(work.error)")

@@ -21,7 +21,7 @@ import Testing
     let host = freshQueue("host")
     try broker.addVirtualHost(host, defaultQueueType: "stream")
     let there = broker.with(url: broker.url.replacing("%2f", with: host))
-    try #require(Program.workq("declare", queue).at(there).run().status == 0)
+    try Peer.declare(queue, "{}", at: there)
     try #require(broker.queueTypes(in: host)[queue] == "stream")
     let result = try worker(queue, ["--drain"], script: "cat").at(there).run()
     #expect(result.status == 78)

@@ -298,6 +298,8 @@ import Testing
   }
 
   @Test(.slow) func `counts tasks that were purged as lost`() throws {
+    // Without a worker, a quorum queue of RabbitMQ 4.3 may be delaying a retry.
+    try classicQueue(queue)
     let publish = try publish(3)
     try waitUntil("the tasks are there") { try exists(queue) && waiting(in: queue) == 3 }
     try Program.workq("purge", "--force", queue).succeed()
@@ -330,7 +332,8 @@ import Testing
   }
 
   @Test(.slow, .long) func `says that another program may not say how tasks end`() throws {
-    try Program.workq("declare", queue).succeed()
+    // Without a worker, a quorum queue of RabbitMQ 4.3 may be delaying a retry.
+    try classicQueue(queue)
     let consumer = try Peer.exclusiveConsumer(of: queue)
     let publish = try publish(1)
     try publish.waitForError("1 consumer of '\(queue)' may not report finished tasks")

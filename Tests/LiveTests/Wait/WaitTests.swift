@@ -62,6 +62,7 @@ import Testing
   }
 
   @Test(.slow) func `waits for the task of a worker that no longer consumes`() throws {
+    try replaceByClassicQueue(queue)
     try publish(["task"], to: queue)
     let worker = try worker(queue, ["--verbose", "-j", "2"], script: gatedScript).start()
     try worker.wait(for: .started)
@@ -80,6 +81,8 @@ import Testing
   @Test(.slow, .everyVersion) func `does not forget the task of a worker that neither consumes nor answers`()
     throws
   {
+    // A quorum queue would count the cancelled consumer as long as it holds the task.
+    try replaceByClassicQueue(queue)
     try publish(["task"], to: queue)
     let worker = try worker(queue, ["--verbose", "-j", "2"], script: gatedScript).start()
     try worker.wait(for: .started)

@@ -287,6 +287,7 @@ import Testing
 
   @Test(arguments: [true, false])
   func `a redelivered task keeps its place only if the worker has a crash marker`(hasMarker: Bool) throws {
+    try classicQueue(queue)
     try publish(["1", "2", "3"], to: queue)
     try Peer.borrow(1, from: queue, for: 0)
     try expectWaiting(in: queue, equals: 3)
@@ -298,6 +299,7 @@ import Testing
   @Test func `without STATE_DIRECTORY, crash markers are in the home directory, except in a container`()
     throws
   {
+    try classicQueue(queue)
     try publish(["1"], to: queue)
     try Peer.borrow(1, from: queue, for: 0)
     let home = try ScratchDirectory()

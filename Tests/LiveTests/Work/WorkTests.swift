@@ -170,13 +170,14 @@ import Testing
 
   /// A classic queue numbers its tasks from 0, so the new queue has a task with the same number as the old task.
   @Test(.everyVersion) func `the end of a deleted queue's task takes no task of the new queue`() throws {
-    let queue = freshQueue()
+    let queue = try classicQueue()
     let old = try NamedPipe()
     let others = try NamedPipe()
     try publish("old", to: queue)
     let script =
       "read x; echo $x; if [ $x = old ]; then read y <'\(old.path)'; else read y <'\(others.path)'; fi"
-    let worker = try worker(queue, ["-j", "2", "--output", "passthrough"], script: script).start()
+    let worker = try worker(queue, ["-j", "2", "--output", "passthrough"], script: script)
+      .creatingClassicQueues().start()
     try worker.waitForOutput("old\n")
     try Peer.delete(queue)
     try worker.wait(for: .consumingAgain(queue))
@@ -191,7 +192,8 @@ import Testing
   }
 
   @Test func `reports running tasks as done or dropped when their queue is deleted`() throws {
-    let queue = freshQueue()
+    // While RabbitMQ deletes a quorum queue, it can also close the connection of a worker that consumes again.
+    let queue = try classicQueue()
     let scratch = try ScratchDirectory()
     let gate = "\(scratch.path)/gate"
     try publish("good", "bad", to: queue)

@@ -147,9 +147,21 @@ import Testing
     }
   }
 
+  @Test func `declares a work queue without a type only if the broker refuses the default queue`() throws {
+    for refusal in [error(.unsupported), error(.preconditionFailed)] {
+      var queues = KnownQueues()
+      let setup = try setUp(.queue("q"), [missing, refusal, nil], &queues)
+      #expect(setup.requests.last == .declare(Queue(name: "q")))
+      #expect(setup.events == [.created(queue: "q", type: nil)])
+    }
+    var queues = KnownQueues()
+    _ = try setUp(.queue("q"), [missing, error(.unavailable)], &queues)
+    #expect(queues.cachedResult(for: .queue("q")) == .failure(error(.unavailable)))
+  }
+
   @Test func `uses a queue that has other properties, and does not create one that must exist`() throws {
     var queues = KnownQueues()
-    _ = try setUp(.queue("q"), [missing, error(.preconditionFailed)], &queues)
+    _ = try setUp(.queue("q"), [missing, mismatch("x-queue-type")], &queues)
     #expect(queues.cachedResult(for: .queue("q")) == .success("q"))
     try expect(setUp(.existing("r"), [missing], &queues).requests, equals: [.declarePassive("r")])
     guard case .failure(let error) = queues.cachedResult(for: .existing("r")) else { throw missing }
@@ -168,7 +180,7 @@ import Testing
       queues.handleResponse(error: missing)
       if isConnectionLost { queues.forgetAll() } else { queues.handleResponse(error: error(.timedOut)) }
     }
-    for expectedEvents in [[QueueSetupEvent.created(queue: "q.failed")], []] {
+    for expectedEvents in [[QueueSetupEvent.created(queue: "q.failed", type: .quorum)], []] {
       _ = try setUp(.delayQueue(delayQueue), [nil, nil], &queues)
       #expect(created == [delayQueue])
       let setup = try setUp(.queue("q.failed"), [nil], &queues)

@@ -13,6 +13,8 @@ final class ConnectionManager {
     let retryDelay: Duration?
     /// Whether the broker may not have read the acks of finished tasks.
     let mayHaveLostResults: Bool
+    /// Whether the worker tries again without a report, because another client may just be creating the queue.
+    let awaitsQueueStart: Bool
     /// Whether the user was told about the connection, and so must be told about its loss.
     fileprivate let wasAnnounced: Bool
     /// The number of finished tasks whose acks were still buffered.
@@ -39,6 +41,8 @@ final class ConnectionManager {
   private let registryWriter: QueueRegistryWriter
   private let ackSender: AckSender
   private var connector: ReconnectingConnection
+  /// The retries of the first `basic.consume`, whose time begins with the first setup of the queue.
+  private var queueStartRetry: QueueStartRetry?
 
   /// When the queue was found on the current connection; nil before.
   private var connectedSince: Instant?
@@ -77,7 +81,7 @@ final class ConnectionManager {
     connector = ReconnectingConnection(
       brokers: environment.brokers, options: options, retryTimeout: retryTimeout)
     connector.knownQueues.report = { [report = environment.report] event in
-      if case .created(let name) = event {
+      if case .created(let name, _) = event {
         registryWriter.registerCreatedQueue(name)
         // Whoever has deleted the queue may have removed the names of its related queues from the registry, too.
         registryWriter.registerConsumedQueue(name)
@@ -92,6 +96,8 @@ final class ConnectionManager {
   @inline(__always) var openConnection: Connection? { connector.isOpen ? connection : nil }
   /// Whether the queue was found on the current connection.
   var isConnected: Bool { connectedSince != nil }
+  /// Whether the queue was found on any connection so far, and has not refused the first `basic.consume` since.
+  var hasReachedQueue: Bool { hasConsumed || (wasConnected && lastError?.mayBeCausedByStartingQueue != true) }
   /// How the worker keeps the consumer timeout of the current connection's broker from taking its tasks.
   var timeoutRemedy: ConsumerTimeout.Remedy? {
     environment.options.timeoutRemedy(on: BrokerVersion(serverVersion: connector.serverVersion))
@@ -190,12 +196,25 @@ final class ConnectionManager {
 
   /// Begins to check that the queue exists, and to create it if it does not.
   func startSetup() {
+    if queueStartRetry == nil { queueStartRetry = QueueStartRetry() }
     connector.knownQueues.forget(queue.setupTarget)
     connector.startQueueSetup(queue.setupTarget)
   }
 
   /// Takes the response to `pendingSetupRequest`, and sends the setup's next request if there is one.
   func continueSetup(with response: QueueResponse) { connector.handleQueueResponse(response) }
+
+  /// Returns whether the broker has closed the connection to refuse the type of the queue that the setup declares.
+  func isRefusalOfQueueType(_ error: AMQPError) -> Bool {
+    error.kind == .unsupported && connector.isOpen && pendingSetupRequest != nil
+  }
+
+  /// Begins a new connection for the setup's next request, which `resumeSetup()` sends after the log-in.
+  ///
+  /// - Throws: The refusal, if the setup has no other type to try.
+  func reconnectForSetup(after refusal: AMQPError) throws(AMQPError) { try connector.recover(from: refusal) }
+
+  func resumeSetup() { connector.sendPendingRequest() }
 
   /// Schedules another setup on the current connection, even if the time for reconnecting is up.
   ///
@@ -277,9 +296,13 @@ final class ConnectionManager {
       connector.retryImmediately()
       delay = .zero
     }
+    // Only `--retry-for` can end the wait for a starting queue early, because a worker without it tries only once.
+    let hasTimeLeft: Bool = delay != nil || connector.retryTimeout == .zero
+    let startDelay: Duration? = !hasConsumed && hasTimeLeft ? queueStartRetry?.nextDelay(after: error) : nil
+    if let startDelay { connector.retry(after: startDelay) }
     return Disconnect(
-      error: error, retryDelay: delay, mayHaveLostResults: mayHaveLostResults, wasAnnounced: isAnnounced,
-      unsentResultCount: unsentResultCount)
+      error: error, retryDelay: startDelay ?? delay, mayHaveLostResults: mayHaveLostResults,
+      awaitsQueueStart: startDelay != nil, wasAnnounced: isAnnounced, unsentResultCount: unsentResultCount)
   }
 
   /// Reports a lost connection, or a failed attempt unless that only repeats the last report.
@@ -295,7 +318,7 @@ final class ConnectionManager {
         .disconnected(
           error, runningCount: runningCount, unsentResultCount: disconnect.unsentResultCount,
           retryDelay: retryDelay))
-    } else if disconnect.retryDelay != nil, isNews {
+    } else if disconnect.retryDelay != nil, isNews, !disconnect.awaitsQueueStart {
       environment.report(.unreachable(error, retryDelay: retryDelay))
       nextErrorReportTime = environment.timer.turnTime + Self.repeatedErrorInterval
     }

@@ -172,6 +172,10 @@ final class Consumer: MonitoredConsumer {
       do throws(AMQPError) {
         guard let connectionEvent = try connection?.nextEvent(within: .zero) else { return nil }
         if let event = try handle(connectionEvent) { return event }
+      } catch  where connectionManager.isRefusalOfQueueType(error) {
+        try connectionManager.reconnectForSetup(after: error)
+        listener.handleDisconnect(nil)
+        resetConnectionState()
       } catch {
         guard connectionManager.mayFailOver(after: error) else { throw error }
         resetConnectionState()
@@ -185,7 +189,8 @@ final class Consumer: MonitoredConsumer {
     if wasConnected, !isConnected { isInOutage = true }
     let disconnect = connectionManager.scheduleReconnect(after: error)
     if disconnect.mayHaveLostResults { mayHaveLostResults = true }
-    dropConnection(after: error)
+    // The control listener must not take the error of a starting queue for a refusal of its own request.
+    dropConnection(after: disconnect.awaitsQueueStart ? nil : error)
     connectionManager.report(disconnect)
     return disconnect
   }
@@ -377,7 +382,9 @@ final class Consumer: MonitoredConsumer {
         .channelClosed(error, runningCount: tasks.count(.running, of: queue), consumerTimeout: timeout))
       resetSession()
       return .sessionEnded
-    case .opened, .barrierReached, .confirmed, .returned, .blocked, .unblocked:
+    case .opened:
+      connectionManager.resumeSetup()
+    case .barrierReached, .confirmed, .returned, .blocked, .unblocked:
       break
     }
     return nil

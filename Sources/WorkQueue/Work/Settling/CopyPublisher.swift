@@ -78,7 +78,7 @@ final class CopyPublisher {
     outbox = Outbox(options) { [report = environment.report] event in
       switch event {
       case .queueSetup(let event):
-        if case .created(let queue) = event { registryWriter.registerCreatedQueue(queue) }
+        if case .created(let queue, _) = event { registryWriter.registerCreatedQueue(queue) }
         report(.queueSetup(event))
       case .blocked(let reason, _): report(.publishingBlocked(reason: reason))
       case .unblocked: report(.publishingUnblocked)

@@ -90,6 +90,8 @@ import Testing
 
   /// The first refused consumer closes the channel, so the broker redelivers the running task; this must not recur.
   @Test(.everyVersion) func `a drain goes on while another program has exclusive use of a queue`() throws {
+    // A quorum queue ignores that a consumer is exclusive.
+    try replaceByClassicQueue(bulk)
     let gate = try NamedPipe()
     let runs = try TemporaryFile("")
     let other = try Peer.exclusiveConsumer(of: bulk)

@@ -34,6 +34,16 @@ import Testing
   }
 
   @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
+  func `a delivery count that came with the task uses no attempt`() throws {
+    let queue = try queue()
+    try SeenMessage.put("moved", #"{"headers": {"x-delivery-count": 9}}"#, to: queue)
+    try Program.workq("peek", queue).succeed()
+    let result = try worker(queue, ["--retry-by", "broker", "--drain"], script: "echo $WORKQ_ATTEMPT")
+      .succeed()
+    #expect(result.outputLines == ["1"])
+  }
+
+  @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
   func `publish --wait does not take a task for lost whose retry the broker delays`() throws {
     let queue = freshQueue()
     try Program.workq("declare", queue, "--type", "quorum", "--retry-delay", "25s").succeed()
@@ -70,11 +80,11 @@ import Testing
   @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
   func `the worker retries by copies when a classic queue takes the place of the quorum queue`() throws {
     let queue = try queue()
-    let worker = try worker(queue, ["--retry-by", "broker"], script: "echo run; exit 1").start()
+    let worker = try worker(queue, ["--retry-by", "broker"], script: "echo run; exit 1")
+      .creatingClassicQueues().start()
     try worker.wait(for: .consuming)
     try Peer.delete(queue)
-    // The text matches whether the worker reconnects or consumes again on the same connection.
-    try worker.waitForError(" again")
+    try worker.wait(for: .declaredMissingQueue)
     try publish(["task"], to: queue)
     try worker.waitForError("; retry in 10 s")
     #expect(worker.output == "run\nrun\n")
@@ -117,13 +127,13 @@ import Testing
 
   @Test(
     .everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"),
-    arguments: ["classic", nil])
-  func `the worker refuses --retry-by broker when the queue is not a quorum queue`(type: String?) throws {
-    let queue = freshQueue()
-    if let type { try expect(Program.workq("declare", queue, "--type", type).run().status, equals: 0) }
-    let result = try worker(queue, ["--retry-by", "broker", "--drain"], script: "exit 1").run()
+    arguments: [true, false])
+  func `the worker refuses --retry-by broker when the queue is not a quorum queue`(exists: Bool) throws {
+    let queue = exists ? try classicQueue() : freshQueue()
+    let result = try worker(queue, ["--retry-by", "broker", "--drain"], script: "exit 1")
+      .creatingClassicQueues().run()
     #expect(result.status == 78)
-    let advice = "(workq declare \(queue) --type quorum --retry-delay 10s)"
-    #expect(result.error.contains(advice), "\(result.error)")
+    let options = "--type quorum --delivery-limit 1000000000 --overflow reject-publish --retry-delay 10s"
+    #expect(result.error.contains("(workq declare \(queue) \(options))"), "\(result.error)")
   }
 }

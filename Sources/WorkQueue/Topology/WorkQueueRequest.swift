@@ -1,0 +1,81 @@
+package import AMQP
+
+/// What a user has said about a work queue, from which `newDeclaration(on:)` decides what a missing queue becomes.
+///
+/// The *default queue* is a quorum queue with two safeguards. It keeps confirmed tasks through a power cut, through any
+/// number of requeues, and under a policy that limits its length (`PowerCutTests`, `NewWorkQueueTests`). A stated type
+/// gets no safeguards, because another client must declare a queue with equal arguments.
+package struct WorkQueueRequest {
+  /// The arguments that the default queue has, unless the request replaces them or leaves them out.
+  package static let defaultArgumentNames: [String] = ["x-queue-type", "x-delivery-limit", "x-overflow"]
+  /// A delivery limit that no task reaches.
+  ///
+  /// The value -1 would not do. RabbitMQ 3 takes it for a limit that the first requeue exceeds, and 4.0 to 4.2 then
+  /// put requeued tasks at the tail.
+  package static let defaultDeliveryLimit: Int64 = 1_000_000_000
+
+  /// The name, and the properties that the user has given.
+  package let queue: Queue
+  /// The type that takes the place of the default queue (WORKQ_QUEUE_TYPE).
+  private let preferredType: QueueType?
+  /// Whether the user has given arguments by their names (`--arg`), which a quorum queue may ignore or refuse.
+  private let hasRawArguments: Bool
+
+  package init(_ queue: Queue, preferredType: QueueType?, hasRawArguments: Bool = false) {
+    self.queue = queue
+    self.preferredType = preferredType
+    self.hasRawArguments = hasRawArguments
+  }
+
+  /// Whether a property rules out the default queue.
+  ///
+  /// A quorum queue refuses most of these properties, and expires even while its workers are only paused.
+  package var excludesDefaultQueue: Bool {
+    queue.isTemporary || queue.arguments["x-max-priority"] != nil || hasRawArguments
+  }
+
+  /// Returns the declaration that creates the queue; `version` is nil for a broker that is not RabbitMQ.
+  package func newDeclaration(on version: BrokerVersion?) -> Queue {
+    guard queue.arguments.queueType == nil, !excludesDefaultQueue else { return queue }
+    if let preferredType { return Queue(name: queue.name, type: preferredType, arguments: queue.arguments) }
+    return version?.classicQueuesSkipFsync == true ? defaultQueue : queue
+  }
+
+  /// The default queue with the requested properties.
+  private var defaultQueue: Queue {
+    var arguments: FieldTable = queue.arguments
+    arguments.queueType = .quorum
+    let hasLengthLimit: Bool = arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
+    // An overfull queue refuses the copies that count a poison message's starts, so only the broker's own delivery limit
+    // can remove that message.
+    let needsDeliveryLimit: Bool = hasLengthLimit && arguments["x-dead-letter-exchange"] != nil
+    if arguments["x-delivery-limit"] == nil, !needsDeliveryLimit {
+      arguments["x-delivery-limit"] = .int64(Self.defaultDeliveryLimit)
+    }
+    // A user who sets a length limit expects the broker's default, which drops the oldest task.
+    if arguments["x-overflow"] == nil, !hasLengthLimit { arguments["x-overflow"] = .text("reject-publish") }
+    return Queue(name: queue.name, arguments: arguments)
+  }
+
+  /// Returns the declarations of which an existing queue must match one, beginning with `newDeclaration(on:)`.
+  ///
+  /// The others are the queue as it was requested, and the default queue unless the request asks for another queue.
+  package func acceptedDeclarations(on version: BrokerVersion?) -> [Queue] {
+    var candidates: [Queue] = [queue]
+    let type: QueueType? = queue.arguments.queueType
+    if !excludesDefaultQueue, type == .quorum || (type == nil && version?.classicQueuesSkipFsync == true) {
+      candidates.append(defaultQueue)
+    }
+    var declarations: [Queue] = [newDeclaration(on: version)]
+    for candidate in candidates where !declarations.contains(candidate) { declarations.append(candidate) }
+    return declarations
+  }
+
+  /// Returns whether the broker has refused a type that workq has chosen, so that `queue` is declared instead.
+  ///
+  /// A timeout or a lost majority is temporary, and a mismatch means that the queue exists.
+  package func mayFallBack(from declaration: Queue, after error: AMQPError) -> Bool {
+    guard preferredType == nil, declaration != queue else { return false }
+    return error.mismatch == nil && [.preconditionFailed, .unsupported].contains(error.kind)
+  }
+}

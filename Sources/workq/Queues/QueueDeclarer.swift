@@ -1,0 +1,77 @@
+internal import AMQP
+internal import WorkQueue
+
+/// Declares a queue with the properties of `workq declare`, and explains the broker's refusal.
+struct QueueDeclarer {
+  let request: WorkQueueRequest
+
+  /// Sends the declarations that the request accepts, and returns the first one that the broker accepts, too.
+  ///
+  /// `connection` is replaced if the broker closes it to refuse a declaration.
+  func declare(on connection: inout Connection) throws -> Queue {
+    let version = BrokerVersion(serverVersion: connection.serverVersion)
+    var mismatches: [PropertyMismatch] = []
+    var lastError: AMQPError?
+    for declaration in request.acceptedDeclarations(on: version) {
+      do throws(AMQPError) {
+        try connection.perform(.declare(declaration))
+        return declaration
+      } catch {
+        lastError = error
+        if let mismatch = error.mismatch {
+          // The mismatch of the queue as it was requested explains the most, so it comes first.
+          mismatches.insert(mismatch, at: declaration == request.queue ? 0 : mismatches.count)
+          continue
+        }
+        // A reply that the broker cannot encode may be a mismatch, too.
+        guard error.mayBeCausedByName || request.mayFallBack(from: declaration, after: error) else { break }
+        if error.kind != .preconditionFailed {
+          connection = try .open(to: connection.address, options: connection.options)
+        }
+      }
+    }
+    guard let lastError else { preconditionFailure("a request accepts at least one declaration") }
+    guard !lastError.isTransient else { throw lastError }
+    guard lastError.mismatch != nil else {
+      throw Failure(declareError: lastError, at: connection.address.location)
+    }
+    throw try failure(for: mismatches, on: connection)
+  }
+
+  /// Names one property in which the existing queue differs, and if possible none that workq adds to a queue by itself.
+  private func failure(for mismatches: [PropertyMismatch], on connection: Connection) throws(AMQPError)
+    -> Failure
+  {
+    let queue: Queue = request.queue
+    let existingType: QueueType? = try connection.revealedType(ofQueue: queue.name)
+    let difference: QueueDifference
+    if existingType == .quorum, ![nil, .quorum].contains(queue.arguments.queueType) {
+      difference = QueueDifference(property: "x-queue-type", currentValue: "'quorum'", declaration: queue)
+    } else if existingType == .quorum, queue.arguments["x-max-priority"] != nil {
+      // The broker never names this argument, because it compares only those that the queue's type supports.
+      difference = QueueDifference(property: "x-max-priority", currentValue: "none", declaration: queue)
+    } else {
+      let unstatedNames: [String] = WorkQueueRequest.defaultArgumentNames.filter {
+        queue.arguments[$0] == nil
+      }
+      let mismatch: PropertyMismatch =
+        mismatches.first { !unstatedNames.contains($0.property) } ?? mismatches[0]
+      difference = try QueueDifference.find(mismatch, declaration: queue, on: connection)
+    }
+    return Failure(difference, of: queue, existingType: existingType, at: connection.address.location)
+  }
+}
+
+extension Connection {
+  /// Returns the type of a queue, or nil if the broker does not reveal it to this user.
+  func revealedType(ofQueue name: String) throws(AMQPError) -> QueueType? {
+    // Another broker might accept the probe's consumer, and so delete an auto-delete queue.
+    guard BrokerVersion(serverVersion: serverVersion) != nil else { return nil }
+    do throws(AMQPError) {
+      return try detectType(ofQueue: name)
+    } catch  where error.kind == .accessRefused {
+      // A user who may declare a queue does not always have the read permission that `basic.consume` needs.
+      return nil
+    }
+  }
+}
