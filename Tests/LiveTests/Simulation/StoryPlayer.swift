@@ -114,6 +114,7 @@ final class StoryPlayer {
 
   private func perform(_ event: Story.Event) throws {
     switch event.action {
+    case .queue(let name, "default"): try Program.workq("declare", name).at(broker).succeed()
     case .queue(let name, let type):
       try Peer.declare(name, #"{"x-queue-type": "\#(type)"}"#, at: broker)
     case .run(let name, _, _, _): try start(name, action: event.action)

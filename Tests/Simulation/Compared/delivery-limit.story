@@ -1,11 +1,14 @@
 # Another client takes tasks, and disconnects. Quorum queues drop a task after their limit; from 4.0 on, that is 20 by default.
+# The default queue has no limit that a task reaches.
 RabbitMQ 3.10.8
 0 queue c classic
 0 queue q quorum
+0 queue d default
 0 run declare: workq declare l --type quorum --delivery-limit 2
 0.5 tasks 0-2 for c: 0.1
 0.5 tasks 10-12 for q: 0.1
 0.5 tasks 20-22 for l: 0.1
+0.5 tasks 30-32 for d: 0.1
 0.6 take 2 from c for 0.01
 0.6 take 2 from l for 0.01
 0.7 take 2 from l for 0.01
@@ -32,3 +35,25 @@ RabbitMQ 3.10.8
 1.50 take 1 from q for 0.01
 1.52 take 1 from q for 0.01
 1.54 take 1 from q for 0.01
+1.56 take 1 from d for 0.01
+1.58 take 1 from d for 0.01
+1.60 take 1 from d for 0.01
+1.62 take 1 from d for 0.01
+1.64 take 1 from d for 0.01
+1.66 take 1 from d for 0.01
+1.68 take 1 from d for 0.01
+1.70 take 1 from d for 0.01
+1.72 take 1 from d for 0.01
+1.74 take 1 from d for 0.01
+1.76 take 1 from d for 0.01
+1.78 take 1 from d for 0.01
+1.80 take 1 from d for 0.01
+1.82 take 1 from d for 0.01
+1.84 take 1 from d for 0.01
+1.86 take 1 from d for 0.01
+1.88 take 1 from d for 0.01
+1.90 take 1 from d for 0.01
+1.92 take 1 from d for 0.01
+1.94 take 1 from d for 0.01
+1.96 take 1 from d for 0.01
+1.98 take 1 from d for 0.01

@@ -11,4 +11,6 @@ struct Conditions: Equatable {
   var confirmTime: ClosedRange<Time> = .seconds(0.000_1)...(.seconds(0.01))
   /// Whether a queue that is declared without a type is a quorum queue.
   var defaultsToQuorum = false
+  /// Whether the programs have WORKQ_QUEUE_TYPE=classic, and so do not create the default queue.
+  var createsClassicQueues: Bool = false
 }

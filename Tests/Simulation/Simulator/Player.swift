@@ -182,10 +182,11 @@ final class Player {
     let inputText = input.map { tasks in tasks.ids.map { "\(tasks.body(of: $0))\n" }.joined() } ?? ""
     // Files are real, so absolute paths are moved into the directory that is emptied for each story.
     let arguments = storyArguments.filter { !$0.isEmpty }.map { $0.hasPrefix("/") ? directory + $0 : $0 }
-    let environment = [
+    var environment = [
       "WORKQ_URL": "amqp://guest:guest@127.0.0.1", "HOME": directory, "TMPDIR": directory,
       "PATH": "/usr/bin:/bin", "STATE_DIRECTORY": "\(directory)/.local/state/workq",
     ]
+    if story.conditions.createsClassicQueues { environment["WORKQ_QUEUE_TYPE"] = "classic" }
     let seed = story.seed &* 1000 &+ UInt64(programs.count)
     let program = Program(
       name: name, arguments: arguments, environment: environment, input: Array(inputText.utf8), seed: seed,
@@ -241,7 +242,7 @@ final class Player {
 
   private func perform(_ action: Story.Action) {
     if case .queue(let name, let type) = action {
-      if broker.queues[name] == nil { broker.create(name, arguments: ["x-queue-type": type]) }
+      if broker.queues[name] == nil { broker.create(name, arguments: broker.arguments(ofType: type)) }
       return
     }
     if !isCleaningUp { world.log("* \(action.description)") }

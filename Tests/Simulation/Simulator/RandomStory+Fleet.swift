@@ -7,7 +7,7 @@ extension RandomStory {
 
   mutating func addFleet() {
     if random.roll(0.2) { queues.append("r") }
-    for queue in queues + ["outputs"] { add(.zero, .queue(queue, type: random.pick(["quorum", "classic"]))) }
+    for queue in queues + ["outputs"] { add(.zero, .queue(queue, type: random.pick(Self.queueTypes))) }
     let names = (0..<random.pick([2, 3, 4])).map { "worker\($0)" }
     let options = makeFleetOptions()
     for name in names {

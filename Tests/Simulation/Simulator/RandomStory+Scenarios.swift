@@ -25,7 +25,7 @@ extension RandomStory {
   }
 
   private mutating func addQueue(_ name: String = "q") {
-    if random.roll(0.9) { add(.zero, .queue(name, type: random.pick(["quorum", "classic"]))) }
+    if random.roll(0.9) { add(.zero, .queue(name, type: random.pick(Self.queueTypes))) }
   }
 
   /// Adds a program that may run only briefly, and therefore gets its own faults right after its start.

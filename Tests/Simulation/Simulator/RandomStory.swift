@@ -22,6 +22,9 @@ struct RandomStory {
     ]
   }
 
+  /// The types of the queues that exist when a story begins; `workq` creates the other queues.
+  static let queueTypes: [String] = ["default", "quorum", "classic"]
+
   var random: SeededRandom
   var story = Story()
   /// The length of the period in which tasks arrive and faults happen.
@@ -137,7 +140,7 @@ struct RandomStory {
   private mutating func addWorker() {
     if random.roll(0.3) { queues.append("r") }
     for queue in queues {
-      if random.roll(0.8) { add(.zero, .queue(queue, type: random.pick(["quorum", "classic"]))) }
+      if random.roll(0.8) { add(.zero, .queue(queue, type: random.pick(Self.queueTypes))) }
     }
     let options = makeWorkerOptions()
     let queueOptions = queues.enumerated().flatMap { [$0.offset == 0 ? "-q" : "--also", $0.element] }
@@ -228,7 +231,7 @@ struct RandomStory {
 
   private mutating func addPublisher() {
     queues = ["q"]
-    if random.roll(0.5) { add(.zero, .queue("q", type: random.pick(["quorum", "classic"]))) }
+    if random.roll(0.5) { add(.zero, .queue("q", type: random.pick(Self.queueTypes))) }
     var arguments = ["publish", "--lines", "-q", "q"]
     if random.roll(0.5) { arguments += ["--retry-for", random.pick(["10s", "300s", "1d"])] }
     if random.roll(0.2) { arguments += ["--confirm-timeout", "1s"] }

@@ -36,13 +36,14 @@ extension Conditions {
     let spikes =
       spikeProbability > 0 ? ", \((spikeProbability * 100).compactText)% up to \(maxSpikeLatency.text)" : ""
     return "RabbitMQ \(version), latency \(range(latency))\(spikes), confirms \(range(confirmTime))"
-      + "\(defaultsToQuorum ? ", quorum by default" : ""), seed \(seed)"
+      + (defaultsToQuorum ? ", quorum by default" : "")
+      + "\(createsClassicQueues ? ", WORKQ_QUEUE_TYPE=classic" : ""), seed \(seed)"
   }
 
   /// Parses the first line of a story, in which all but the version is optional.
   static func parse(_ line: String) -> (Conditions, seed: UInt64)? {
     let pattern =
-      #/RabbitMQ ([0-9.]+)(, latency ([0-9.]+)-([0-9.]+))?(, ([0-9.]+)% up to ([0-9.]+))?(, confirms ([0-9.]+)-([0-9.]+))?(, quorum by default)?(, seed (\d+))?/#
+      #/RabbitMQ ([0-9.]+)(, latency ([0-9.]+)-([0-9.]+))?(, ([0-9.]+)% up to ([0-9.]+))?(, confirms ([0-9.]+)-([0-9.]+))?(, quorum by default)?(, WORKQ_QUEUE_TYPE=classic)?(, seed (\d+))?/#
     guard let match = line.wholeMatch(of: pattern) else { return nil }
     var conditions = Conditions()
     conditions.version = String(match.1)
@@ -57,7 +58,8 @@ extension Conditions {
       conditions.confirmTime = low...high
     }
     conditions.defaultsToQuorum = match.11 != nil
-    return (conditions, match.13.flatMap { UInt64($0) } ?? 1)
+    conditions.createsClassicQueues = match.12 != nil
+    return (conditions, match.14.flatMap { UInt64($0) } ?? 1)
   }
 }
 

@@ -14,7 +14,7 @@ struct Story: Equatable {
 
   /// What happens in an event; an unlabelled string is the name of a program or of a queue.
   enum Action: Equatable {
-    /// Creates a queue unless it exists.
+    /// Creates a queue unless it exists; the type is "classic", "quorum", or "default" for the queue that `workq` creates.
     case queue(String, type: String)
     /// Starts `workq` under a name, with the tasks of `input` on its stdin; a service is restarted after SIGKILL.
     case run(String, isService: Bool, arguments: [String], input: Tasks?)

@@ -1,5 +1,5 @@
 # The queue of a kept task is deleted. The run ends once, and nothing is acked in the new queue of that name.
-RabbitMQ 4.0.5
+RabbitMQ 4.0.5, WORKQ_QUEUE_TYPE=classic
 0 queue q classic
 0 service claimant: workq work -q q -- true
 1 stamped tasks 0-0 for q: 100

@@ -1,6 +1,6 @@
 # Batches take longer than the broker's consumer timeout of 30 minutes, on three workers that publish the output to another
 # queue. No worker runs a task twice.
-RabbitMQ 4.0.5
+RabbitMQ 4.0.5, WORKQ_QUEUE_TYPE=classic
 0 queue q quorum
 0 service first: workq work -q q --batch 3 --then next --obey-consumer-timeout -- true
 0 service second: workq work -q q --batch 3 --then next --obey-consumer-timeout -- true

@@ -1,5 +1,5 @@
 # The tasks that had returned with a deadly one got copies when it had just started again, and became more with each death.
-RabbitMQ 4.3.6, latency 0.00005-0.001, confirms 0.001-1, seed 1243
+RabbitMQ 4.3.6, latency 0.00005-0.001, confirms 0.001-1, WORKQ_QUEUE_TYPE=classic, seed 1243
 0 queue q classic
 0 service worker: workq work -q q --also r -j 20 --batch 50 --batch-wait 5s --batch-format=jsonl --grace 30s -- true
 0.374 take 19 from r for 2.6

@@ -1,5 +1,5 @@
 # `move` holds a task when `peek` begins, and requeues it. So the queue has one more ready task after `peek` than before.
-RabbitMQ 4.3.6, latency 0.01-0.1, 1% up to 0.1, confirms 0.0001-0.01, seed 1099515518841
+RabbitMQ 4.3.6, latency 0.01-0.1, 1% up to 0.1, confirms 0.0001-0.01, WORKQ_QUEUE_TYPE=classic, seed 1099515518841
 0 queue q classic
 0 queue r classic
 0 service worker: workq work -- true

@@ -1,5 +1,5 @@
 # `peek` gets TERM when it has replaced some of the tasks by copies. The queue still has each task once, but in another order.
-RabbitMQ 4.0.5, latency 0.00005-0.001, confirms 0.0001-0.01, seed 30008418
+RabbitMQ 4.0.5, latency 0.00005-0.001, confirms 0.0001-0.01, WORKQ_QUEUE_TYPE=classic, seed 30008418
 0 queue r quorum
 0 service worker: workq work -- true
 328.642 run tool0: workq move q.failed r

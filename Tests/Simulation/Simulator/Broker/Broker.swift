@@ -174,6 +174,17 @@ final class Broker {
       + "\(text(arguments[key])) but current is \(text(queue.arguments[key]))"
   }
 
+  /// Returns the arguments of a queue that a story creates.
+  ///
+  /// The model has no length limits, so `x-overflow` matters only when a declaration is compared with the queue.
+  func arguments(ofType type: String) -> [String: String] {
+    guard type == "default" else { return ["x-queue-type": type] }
+    guard version >= Version(3, 13) else {
+      return ["x-queue-type": conditions.defaultsToQuorum ? "quorum" : "classic"]
+    }
+    return ["x-queue-type": "quorum", "x-delivery-limit": "1000000000", "x-overflow": "reject-publish"]
+  }
+
   func create(_ name: String, arguments: [String: String], owner: BrokerConnection? = nil) {
     world.log("queue \(name) is created: \(arguments["x-queue-type"] ?? "classic")")
     queues[name] = BrokerQueue(name, arguments: arguments, owner: owner, broker: self)
