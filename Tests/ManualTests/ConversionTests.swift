@@ -17,11 +17,13 @@ import Testing
 
   /// Fails unless the conversion is complete, and prints each task's body, state and attempts.
   private static let inspection = #"""
-    workq declare invoices --type quorum >&2
+    workq declare invoices -v --check 2>&1 | grep 'is quorum' >&2
     if workq declare --check invoices.converting; then exit 1; fi
     workq peek invoices --all --count all --retry-delay 1h --delay 1h --json |
       jq -r '"\(.body) \(.delivery.state) \(.delivery.attempt // 0)"' | sort
     """#
+
+  private static let safeQuorum = "--type quorum --delivery-limit 1000000000 --overflow reject-publish"
 
   private static let tasks = ["a parked 1", "b waiting 1", "c scheduled 1", "d waiting 0", "e delayed 0"]
 
@@ -52,6 +54,8 @@ import Testing
     let lacksQueue = !isScript && earlierRun.hasSuffix("--delete --force")
     let firstRun = lacksQueue ? Example.Step(command: recipe.command.replacing(#/.* -- /#, with: "")) : recipe
     let inspection = Example.Step(command: Self.inspection)
+    let earlierRun = earlierRun.replacing(
+      "invoices --type quorum", with: isScript ? "invoices --type quorum" : "invoices \(Self.safeQuorum)")
     let example = Example(
       place: "docs/recipes.md", preparation: "\(Self.preparation)\n\(earlierRun)",
       steps: [firstRun, inspection, recipe, inspection])
@@ -83,7 +87,7 @@ import Testing
   @Test(.slow) func `a change of a quorum queue explains each failure, and then keeps all tasks`() throws {
     let change = ReleasedScripts.changeQuorum
     let recipe = ReleasedScripts.toQuorum
-    let inspection = Self.inspection.replacing("--type quorum", with: "--type quorum --dead-letter")
+    let inspection = "workq declare invoices --type quorum --dead-letter >&2\n\(Self.inspection)"
     let outputs = try Self.run([
       recipe, Self.besideWorker(change), "sh change-quorum invoices --dead-leter || echo $?", change,
       inspection,
@@ -97,7 +101,7 @@ import Testing
   @Test(.slow) func `the lines for a quorum queue stop beside a worker, and then keep all tasks`() throws {
     let change = try #require(Example.shown(marked: "change a quorum queue").first).lines.joined(
       separator: "\n")
-    let inspection = Self.inspection.replacing("--type quorum", with: "--type quorum --dead-letter")
+    let inspection = "workq declare invoices \(Self.safeQuorum) --dead-letter >&2\n\(Self.inspection)"
     let outputs = try Self.run([Self.recipe().command, Self.besideWorker(change), change, inspection])
     #expect(outputs[1].stdout.last == "1")
     #expect(outputs[3].stdout == Self.tasks)

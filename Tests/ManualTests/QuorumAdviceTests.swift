@@ -2,19 +2,22 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Tests that what people copy from the docs gives them quorum queues, and keeps the tasks in them.
+/// Tests that what people copy from the docs gives them safe queues, and keeps the tasks in them.
 @Suite(.live) struct QuorumAdviceTests {
   @Test(arguments: ["cron", "one job", "nightly", "settings"])
-  func `crontabs and services create missing queues as quorum queues`(mark: String) throws {
+  func `crontabs and services leave the type of missing queues to workq`(mark: String) throws {
     let block = try #require(Example.shown(marked: mark).first)
-    #expect(block.lines.contains("WORKQ_QUEUE_TYPE=quorum"))
+    #expect(!block.lines.joined().contains("WORKQ_QUEUE_TYPE"))
   }
 
-  @Test func `each declare in the recipes chooses a type`() throws {
-    let steps = Example.all.filter { $0.place.hasPrefix("docs/recipes.md:") }.flatMap(\.steps)
-    let lines = steps.flatMap { $0.command.split(separator: "\n") }.filter { $0.contains("workq declare") }
-    try #require(lines.count > 5)
-    for line in lines { #expect(line.contains(/--type|--check/), "\(line)") }
+  @Test func `each example that states the type quorum also states the safeguards of the default queue`()
+    throws
+  {
+    let commands = Example.all.flatMap(\.steps).map(\.command).filter { $0.contains("--type quorum") }
+    try #require(!commands.isEmpty)
+    for command in commands {
+      #expect(command.contains("--delivery-limit 1000000000 --overflow reject-publish"), "\(command)")
+    }
   }
 
   @Test func `the recipe for a limit per host starts no worker on a queue without that limit`() throws {
@@ -36,7 +39,7 @@ import Testing
     let replacement: String = try Self.commands(marked: "without operator policy")
     try Self.run(#"rabbitmqctl set_policy all '.*' '{"max-length":5}' --priority 1"#, in: host)
     for type in ["classic", "quorum"] {
-      let steps: String = try Self.checklist(maySetOperatorPolicy ? 2...3 : 2...2, for: type)
+      let steps: String = try Self.checklist(maySetOperatorPolicy ? [2, 3] : [2], for: type)
       try Self.run(
         """
         \(steps)
@@ -55,7 +58,7 @@ import Testing
   func `the operator policy keeps tasks through more than 20 returns`() throws {
     let host = try OwnVirtualHost()
     try host.sh("for queue in mail mailbox; do WORKQ_QUEUE_TYPE=quorum workq publish -q $queue task; done")
-    try Self.run(Self.checklist(2...3), in: host)
+    try Self.run(Self.checklist([2, 3]), in: host)
     let retryQueue: String = "mail.retry.3600000ms"
     try host.sh("workq work mail --drain --retry-delay 1h -- false; workq publish -q mail task")
     for queue in ["mailbox", "mail", retryQueue] {
@@ -76,7 +79,7 @@ import Testing
     var lines: [String] = []
     // Each step has a time limit of its own, because rabbitmqctl can take half a minute on a busy machine.
     for step in 1...6 {
-      var commands: String = try Self.checklist(step...step)
+      var commands: String = try Self.checklist([step])
       // The page lists this as a special case.
       if !hasOperatorColumn { commands = commands.replacing(" operator_policy", with: "") }
       let result = try host.sh(
@@ -113,7 +116,7 @@ import Testing
     let host = try OwnVirtualHost()
     try Self.run(policies, in: host)
     try host.sh("workq declare mail --type classic; seq 3 | workq publish --lines -q mail")
-    try Self.run(Self.checklist(2...4), in: host)
+    try Self.run(Self.checklist([2, 3, 5]), in: host)
     try host.sh("seq 20 | workq publish --lines -q mail")
     try expect(Broker.shared.queueTypes(in: host.name)["mail"], equals: "quorum")
     try expect(host.broker.taskCount(in: "mail"), equals: 3 + 20)
@@ -129,7 +132,7 @@ import Testing
       workq declare mail --type quorum --max-length 5
       seq 5 | workq publish --lines -q mail
       """, in: host)
-    try Self.run(Self.checklist(2...4).replacing("--recreate", with: "--max-length 5 --recreate"), in: host)
+    try Self.run(Self.checklist([2, 3]), in: host)
     if addsLaterPolicy { try Self.run(Self.commands(marked: "later policy"), in: host) }
     // A quorum queue accepts a few tasks beyond its limit.
     let publishing = try host.sh(
@@ -141,9 +144,9 @@ import Testing
 
   @Test(.slow, .everyVersion) func `the later policy does not bring a delivery limit back`() throws {
     let host = try OwnVirtualHost()
-    try Self.run(Self.checklist(2...4), in: host)
+    try Self.run(Self.checklist([2, 3]), in: host)
     try Self.run(Self.commands(marked: "later policy"), in: host)
-    try host.sh("workq publish -q mail task")
+    try host.sh("WORKQ_QUEUE_TYPE=quorum workq publish -q mail task")
     for _ in 1...25 { try Peer.borrow(1, from: "mail", for: 0, at: host.broker) }
     try expect(host.broker.taskCount(in: "mail"), equals: 1)
   }
@@ -153,7 +156,7 @@ import Testing
   {
     let host = try OwnVirtualHost()
     let keys: String = #""dead-letter-exchange":"","dead-letter-routing-key":"mail.failed","overflow""#
-    let steps: String = try Self.checklist(2...4).replacing(#""overflow""#, with: keys)
+    let steps: String = try Self.checklist([2, 3, 5]).replacing(#""overflow""#, with: keys)
     try Self.run("\(steps)\n\(Self.commands(marked: "once policy"))\nworkq declare mail.failed", in: host)
     try waitUntil("the first marker has expired") {
       // Each question costs the broker some processor time.
@@ -167,7 +170,7 @@ import Testing
   /// The TTL is long, because a busy machine must finish the checklist and the renewal within it.
   @Test(.slow, .long, .everyVersion) func `renewed tasks outlive the TTL of a replaced policy`() throws {
     let host = try OwnVirtualHost()
-    let steps: String = try Self.checklist(2...4)
+    let steps: String = try Self.checklist([2, 3])
     let renewal: String = try Self.commands(marked: "renew")
     let failedRenewal: String = renewal.replacing("from=$q ", with: "from=$q.failed ")
     try Self.run(
@@ -196,7 +199,7 @@ import Testing
     let host = try OwnVirtualHost()
     let queues: [String] = ["mail", "mail.urgent", "a+b (c)"]
     try Self.run(#"rabbitmqctl set_policy all '.*' '{"max-length":5}' --priority 1"#, in: host)
-    for queue in queues { try Self.run(Self.checklist(2...4, for: queue), in: host) }
+    for queue in queues { try Self.run(Self.checklist([2, 3, 5], for: queue), in: host) }
     for queue in queues {
       try host.sh("seq 20 | workq publish --lines -q '\(queue)'")
       try expect(host.broker.taskCount(in: queue), equals: 20)
@@ -228,11 +231,12 @@ import Testing
   }
 
   /// Returns the checklist's variables and some of its steps as a script; the final check counts as step 6.
-  private static func checklist(_ steps: ClosedRange<Int>, for queue: String = "mail") throws -> String {
-    let parts: [String] = try commands(marked: "checklist").components(separatedBy: "\n# ")
-    try #require(parts.count == 7)
+  private static func checklist(_ steps: [Int], for queue: String = "mail") throws -> String {
+    var parts: [String] = try commands(marked: "checklist").components(separatedBy: "\n# ")
+    try #require(parts.count == 6)
+    parts.insert(String(try commands(marked: "conversion step").trimmingPrefix("# ")), at: 5)
     let variables: String = parts[0].replacing("q=mail;", with: "q='\(queue)';")
-    let chosenParts: [String] = [variables] + Array(parts[steps])
+    let chosenParts: [String] = [variables] + steps.map { parts[$0] }
     return chosenParts.joined(separator: "\n# ").replacing("--recreate", with: "--recreate --force")
   }
 }
