@@ -98,7 +98,7 @@ enum Suggestion {
 
   /// Returns the right command if an unknown option of `purge` asks for only the tasks in one state.
   ///
-  /// With the similar options `--failed-queue` and `--delay`, `purge` would remove the waiting tasks instead.
+  /// The similar options `--failed-queue` and `--delay` do not choose tasks, so they must not be suggested.
   private static func adviceOnPurging(for name: String) -> String? {
     switch name {
     case "--failed", "--parked", "--dead":

@@ -27,9 +27,6 @@ struct FilteredPurge {
     _ families: [FamilySnapshot], on connection: inout Connection,
     readAgain: (inout Connection) throws -> [FamilySnapshot]
   ) throws {
-    if settings.queueFamily.namesDelays, !settings.purge.includesRelatedQueues {
-      console.alwaysWarn("--delay has no effect without --all, so delayed tasks are not searched")
-    }
     try chooseQueues(among: families)
     var outcome = SearchOutcome()
     if asksFirst {

@@ -72,8 +72,7 @@ struct Purge {
 
   /// Returns a work queue with its retry, delay and failed queues, as far as their names are known.
   private func family(of name: String, registeredNames: Set<String>) -> QueueFamily {
-    let hasNameOptions = settings.queueFamily != QueueFamilySettings()
-    guard purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues || hasNameOptions else {
+    guard purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues else {
       // The related queues are only mentioned in a warning, for which the registry is enough. Guessing more names would
       // make the broker log each queue that is missing.
       return QueueFamily(workQueue: name, relatedNames: registeredNames)

@@ -35,8 +35,8 @@ extension Purge {
         Tasks that are scheduled for retry, delayed or parked are in other queues. To remove them, too, add \
         --all, and for delayed tasks also --delay all; with --delete, this deletes their queues. A \
         shared failed queue loses the tasks of other queues, too.
-        The options under 'Names of other queues' never spare the waiting tasks. To remove only the parked \
-        tasks, name the failed queue instead of the work queue.
+        The options under 'Names of other queues' need --all. To purge only such a queue, give its own name, \
+        which status shows in a pipe.
         --id, --grep and --match remove only the chosen tasks. With them, --all includes the delayed tasks.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
@@ -48,6 +48,7 @@ extension Purge {
       },
       validate: { (settings) throws(UsageError) in
         try settings.filter.validateIDs()
+        try refuseNamesOfOtherQueues(in: settings)
         // Wrappers override --queue, so the last one counts. The parser would only tell a terminal.
         guard settings.operands.isEmpty, let queue = settings.connection.queue,
           settings.replacedQueues.contains(where: { $0 != queue })
@@ -58,6 +59,22 @@ extension Purge {
         )
       },
       run: { settings in try settings.withBrowser { try Purge(settings: settings).run(with: $0) } })
+  }
+
+  /// Refuses the options that name related queues unless `--all` is given, because only the work queue would be purged.
+  ///
+  /// `Option.needs` does not fit, because its message would advise `--all`, which removes still more.
+  private static func refuseNamesOfOtherQueues(in settings: Settings) throws(UsageError) {
+    guard !settings.purge.includesRelatedQueues else { return }
+    // The settings cannot show an option that was given with its default value.
+    let given: [String] = settings.layout.optionsBeforeFirstWord + settings.layout.optionsAfterFirstWord
+    let names: [String] = QueueFamilySettings.optionGroup.options.flatMap(\.names)
+    guard let name = given.first(where: names.contains) else { return }
+    // Without the pipe, `status` would show a terminal one row for the whole family, and no other names.
+    let status: String = settings.connection.suggestedCommand("status", "QUEUE", "--delay all | cat")
+    throw UsageError(
+      "\(name) only names other queues, and would not spare the waiting tasks",
+      advice: "purge takes such a queue by its own name, which '\(status)' shows")
   }
 
   private static let deletionReason: String = "the other tasks would be deleted, too"

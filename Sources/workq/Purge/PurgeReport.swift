@@ -38,7 +38,8 @@ struct PurgeReport {
   func warnAboutUnlistedDelays() {
     guard purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues else { return }
     guard settings.queueFamily.delays.isEmpty else { return }
-    console.info("delayed tasks may remain (to remove them, too, give their delays with --delay)")
+    let options = purgeSettings.includesRelatedQueues ? "--delay" : "--all --delay"
+    console.info("delayed tasks may remain (to remove them, too, give their delays with \(options))")
   }
 
   func confirmationPrompt(for queue: QueueSnapshot, related: [QueueSnapshot], location: String) -> String {
@@ -57,9 +58,6 @@ struct PurgeReport {
       purgeSettings.deletesQueue
       ? "Delete '\(name)' at \(location) with \(tasks) and those that workers hold"
       : "Remove \(tasks) of '\(name)' at \(location)"
-    if settings.queueFamily.namesDelays, !purgeSettings.includesRelatedQueues {
-      return "\(action), but not the delayed tasks (--delay needs --all)?"
-    }
     guard purgeSettings.includesRelatedQueues, !related.isEmpty else { return "\(action)?" }
     return "\(action), and \(Self.describe(related))?"
   }

@@ -88,6 +88,24 @@ import WorkQueue
     }
   }
 
+  @Test(
+    arguments: ["--delay 1h", "--failed-queue mail.failed", "--retry-delay 10s", "--retry-max-delay 1h"],
+    ["", "mail", "mail --delete", "mail --dry-run", "mail --grep bob"])
+  func `purge takes the names of other queues only with --all, and does not advise --all`(
+    option: String, others: String
+  ) throws {
+    let optionWords = option.split(separator: " ").map(String.init)
+    let otherWords = others.split(separator: " ").map(String.init)
+    for words in [optionWords + otherWords, otherWords + optionWords] {
+      let failure = try #require(throws: Failure.self) { try Invocation.parse(["purge"] + words) }
+      #expect(failure.status == .usage)
+      #expect(failure.message.hasPrefix("\(optionWords[0]) only names other queues"))
+      #expect(failure.message.contains("by its own name, which 'workq status QUEUE --delay all | cat' shows"))
+      #expect(!failure.message.contains("--all"))
+      _ = try Invocation.parse(["purge"] + words + ["--all"])
+    }
+  }
+
   @Test(arguments: [
     ("--fail", "--failed-queue"), ("--failed-queu", "--failed-queue"), ("--delayd", "--delay"),
   ])

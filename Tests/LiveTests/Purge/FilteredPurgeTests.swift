@@ -133,15 +133,15 @@ import Testing
     try expect(running.end().status, equals: 0)
   }
 
-  @Test func `--delay without --all says that the delayed tasks stay`() throws {
+  @Test(.everyVersion, arguments: ["classic", "quorum"])
+  func `the delayed tasks are purged by the name that status shows, and not by --delay`(type: String) throws {
+    try host.workq("declare", "mail", "--type", type).succeed()
+    try publish(["ann"], to: "mail", at: host.broker)
     try host.workq("publish", "-q", "mail", "--delay", "7h", "bob").succeed()
-    let filtered = try host.workq("purge", "mail", "--delay", "7h", "--grep", "bob", "-f").succeed()
-    #expect(filtered.error.contains("--delay has no effect without --all"))
-    let purge = try host.workq("purge", "mail", "--delay", "7h").inTerminal().start()
-    try purge.waitForOutput("but not the delayed tasks (--delay needs --all)? [y/N]")
-    try purge.type("y\n")
-    try expect(purge.end().status, equals: 0)
-    try expect(tasks(in: delays), equals: ["bob"])
+    try expect(host.workq("purge", "mail", "--delay", "7h", "-f").run().status, equals: 64)
+    #expect(try host.sh("workq status mail --delay all | cat").output.contains(delays))
+    try expect(host.workq("purge", delays, "-f").succeed().output, equals: "\(delays): 1 removed\n")
+    try expect(tasks(in: "mail"), equals: ["ann"])
   }
 
   @Test func `a script is told that only its last --queue is purged`() throws {

@@ -135,11 +135,11 @@ import Testing
 
   @Test func `purge --delete reports the retry and delay queues, and deletes them with --all`() throws {
     let (queue, delays) = try queueWithWaitingTasks()
-    let result = try Program.workq(["purge", "--force", "--delete", queue] + delays).run()
+    let result = try Program.workq("purge", "--force", "--delete", queue).run()
     #expect(result.status == 0, "\(result.error)")
     #expect(result.output == "\(queue): 0 removed, deleted\n")
     #expect(result.error.hasPrefix("workq: not deleted: '\(queue).retry.200000"))
-    #expect(result.error.contains("(1 task), '\(queue).delay.300000"), "\(result.error)")
+    #expect(result.error.containsWhole("1 delayed task remains"), "\(result.error)")
     #expect(result.error.contains("(to include them, use --all)"))
     // The retry and delay queues still exist.
     try expect(Program.workq(["declare", queue]).run().status, equals: 0)
@@ -152,7 +152,7 @@ import Testing
     #expect(all.outputLines.dropFirst().allSatisfy { $0.hasSuffix(": 1 removed, deleted") }, "\(all.output)")
     let again = try Program.workq("declare", queue).run()
     #expect(again.status == 0)
-    let nothing = try Program.workq(["purge", "--force", "--delete", queue] + delays).run()
+    let nothing = try Program.workq("purge", "--force", "--delete", queue).run()
     #expect(nothing.error == "")
     // Create a failed queue that has outlived its deleted work queue.
     try expect(Program.workq("publish", "-q", "\(queue).failed", "parked").run().status, equals: 0)
@@ -169,10 +169,10 @@ import Testing
     try expect(asking.end().status, equals: 0)
     try expect(exists(queue), equals: true)
     try expect(Program.workq("publish", "-q", "\(queue).failed", "parked").run().status, equals: 0)
-    let result = try Program.workq(["purge", "--force", queue] + delays).run()
+    let result = try Program.workq("purge", "--force", queue).run()
     #expect(result.output == "\(queue): 0 removed\n", "\(result.error)")
     #expect(
-      result.error.hasPrefix("workq: not purged: '\(queue).retry.200000ms' (1 task), "), "\(result.error)")
+      result.error.hasPrefix("workq: not purged: '\(queue).retry.200000ms' (1 task) "), "\(result.error)")
     #expect(!result.error.contains("\(queue).failed"), "\(result.error)")
     let all = try Program.workq(["purge", "--force", "--all", queue] + delays).run()
     #expect(all.error == "")
@@ -183,6 +183,10 @@ import Testing
     unlisted.environment["WORKQ_QUEUE_LIST"] = "off"
     let rest = try unlisted.run()
     #expect(rest.error.hasPrefix("workq: delayed tasks may remain "), "\(rest.error)")
+    var deletion = Program.workq("purge", "--force", "--delete", queue)
+    deletion.environment["WORKQ_QUEUE_LIST"] = "off"
+    let advice = try deletion.succeed().error
+    #expect(advice.contains("give their delays with --all --delay)"), "\(advice)")
   }
 
   @Test func `purge --delete --all deletes a failed queue that several queues share`() throws {
