@@ -3,8 +3,11 @@
 /// Text after the value, an unpaired surrogate and invalid UTF-8 are errors. The only extension is that a comma may
 /// follow the last item of an array or object, because workq 1.0 accepted that.
 package struct JSONParser {
-  /// The error for a text that is not valid JSON.
+  /// The error for a text that is not valid JSON, or that exceeds a limit of the parser.
   package struct Malformed: Error, Equatable {
+    package enum Kind: Sendable { case syntax, tooDeep, tooManyValues }
+
+    package let kind: Kind
     /// The offset of the byte at which something is wrong or missing, which is the text's length if it ends too early.
     package let index: Int
     /// The last name that `parseMembers(_:)` has read before that byte.
@@ -17,19 +20,24 @@ package struct JSONParser {
     let source: ArraySlice<UInt8>
   }
 
-  /// The depth of nested arrays and objects at which a text is rejected.
-  private static let maxDepth: Int = 500
+  /// The most levels of nested arrays and objects that a text may have.
+  private static let maxDepth: Int = 499
+  /// What a message says about a text that is `tooDeep`, after "is".
+  package static var excessiveDepth: String { "nested too deeply (more than \(maxDepth) levels)" }
   /// The number of hexadecimal digits in a `\u` escape.
   private static let hexDigitsPerCodeUnit: Int = 4
 
   private var remainingBytes: ArraySlice<UInt8>
   private var depth: Int = 0
   private var lastMemberName: String?
-  /// Whether strings that are not Unicode and numbers beyond a `Double` are accepted, because no value is used.
+  /// How many more items the arrays and objects may have together.
+  private var remainingItemCount: Int
+  /// Whether no value is used, so that items are not stored, and invalid Unicode and numbers beyond a `Double` are accepted.
   private let checksOnlySyntax: Bool
 
-  private init(_ bytes: [UInt8], checksOnlySyntax: Bool = false) {
+  private init(_ bytes: [UInt8], maxItemCount: Int = .max, checksOnlySyntax: Bool = false) {
     remainingBytes = bytes[...]
+    remainingItemCount = maxItemCount
     self.checksOnlySyntax = checksOnlySyntax
   }
 
@@ -40,8 +48,10 @@ package struct JSONParser {
   }
 
   /// Parses a text that consists of exactly one JSON value.
-  package static func parse(_ bytes: [UInt8]) throws(Malformed) -> JSONValue {
-    var parser = JSONParser(bytes)
+  ///
+  /// `maxItemCount` limits the items of all arrays and objects together, which take far more memory than their text.
+  package static func parse(_ bytes: [UInt8], maxItemCount: Int = .max) throws(Malformed) -> JSONValue {
+    var parser = JSONParser(bytes, maxItemCount: maxItemCount)
     let value = try parser.parseValue()
     parser.skipWhitespace()
     guard parser.nextByte == nil else { throw parser.errorAtCurrentIndex }
@@ -72,7 +82,9 @@ package struct JSONParser {
   private var errorAtCurrentIndex: Malformed { error(at: remainingBytes.startIndex) }
   private var nextByte: UInt8? { remainingBytes.first }
 
-  private func error(at index: Int) -> Malformed { Malformed(index: index, lastMemberName: lastMemberName) }
+  private func error(_ kind: Malformed.Kind = .syntax, at index: Int) -> Malformed {
+    Malformed(kind: kind, index: index, lastMemberName: lastMemberName)
+  }
 
   private mutating func skipWhitespace() {
     remainingBytes = remainingBytes.drop { " \t\r\n".utf8.contains($0) }
@@ -103,7 +115,8 @@ package struct JSONParser {
     var values: [String: JSONValue] = [:]
     try parseItems(closedBy: UInt8(ascii: "}")) { (parser) throws(Malformed) in
       let key = try parser.parseKey()
-      values[key] = try parser.parseValue()
+      let value = try parser.parseValue()
+      if !parser.checksOnlySyntax { values[key] = value }
     }
     return values
   }
@@ -121,7 +134,8 @@ package struct JSONParser {
   private mutating func parseArray() throws(Malformed) -> [JSONValue] {
     var values: [JSONValue] = []
     try parseItems(closedBy: UInt8(ascii: "]")) { (parser) throws(Malformed) in
-      values.append(try parser.parseValue())
+      let value = try parser.parseValue()
+      if !parser.checksOnlySyntax { values.append(value) }
     }
     return values
   }
@@ -134,10 +148,12 @@ package struct JSONParser {
   ) throws(Malformed) {
     depth += 1
     defer { depth -= 1 }
+    guard depth <= Self.maxDepth else { throw error(.tooDeep, at: remainingBytes.startIndex) }
     remainingBytes = remainingBytes.dropFirst()
-    guard depth < Self.maxDepth else { throw errorAtCurrentIndex }
     skipWhitespace()
     while nextByte != closingBracket {
+      guard remainingItemCount > 0 else { throw error(.tooManyValues, at: remainingBytes.startIndex) }
+      remainingItemCount -= 1
       try parseItem(&self)
       skipWhitespace()
       if nextByte == UInt8(ascii: ",") {
@@ -186,7 +202,9 @@ package struct JSONParser {
 
   /// Parses the digits of a `\u` escape, and also the following escape if the two are a surrogate pair.
   private mutating func parseUnicodeEscape() throws(Malformed) -> String {
-    var units = [try parseHexCodeUnit()]
+    let unit = try parseHexCodeUnit()
+    if let scalar = Unicode.Scalar(unit) { return String(scalar) }
+    var units = [unit]
     if UTF16.isLeadSurrogate(units[0]), remainingBytes.starts(with: #"\u"#.utf8) {
       remainingBytes = remainingBytes.dropFirst(2)
       units.append(try parseHexCodeUnit())
@@ -198,10 +216,12 @@ package struct JSONParser {
 
   private mutating func parseHexCodeUnit() throws(Malformed) -> UInt16 {
     let digits = remainingBytes.prefix(Self.hexDigitsPerCodeUnit)
-    guard digits.count == Self.hexDigitsPerCodeUnit,
-      digits.allSatisfy({ Unicode.Scalar($0).properties.isASCIIHexDigit }),
-      let value = UInt16(String(decoding: digits, as: UTF8.self), radix: 16)
-    else { throw errorAtCurrentIndex }
+    guard digits.count == Self.hexDigitsPerCodeUnit else { throw errorAtCurrentIndex }
+    var value: UInt16 = 0
+    for digit in digits {
+      guard let digitValue = Character(Unicode.Scalar(digit)).hexDigitValue else { throw errorAtCurrentIndex }
+      value = value << 4 | UInt16(digitValue)
+    }
     remainingBytes = remainingBytes.dropFirst(Self.hexDigitsPerCodeUnit)
     return value
   }

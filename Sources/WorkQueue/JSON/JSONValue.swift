@@ -57,6 +57,27 @@ package enum JSONValue: Equatable, Sendable {
     }
   }
 
+  /// The most bytes that one byte of a text takes in a JSON string, as in `\u0001`.
+  static var maxEscapeSize: Int { 6 }
+
+  /// Returns the size of the JSON string for a text in UTF-8, with its quotes, without building that string.
+  static func encodedSize(ofText utf8: some Sequence<UInt8>) -> Int {
+    var size = 2
+    var previousByte: UInt8 = 0
+    for byte in utf8 {
+      switch byte {
+      case UInt8(ascii: "\""), UInt8(ascii: "\\"), UInt8(ascii: "\n"), UInt8(ascii: "\r"), UInt8(ascii: "\t"):
+        size += 2
+      case _ where isASCIIControl(byte): size += maxEscapeSize
+      // The escape also replaces the previous byte, which has been counted.
+      case _ where isC1Control(previousByte, byte): size += maxEscapeSize - 1
+      default: size += 1
+      }
+      previousByte = byte
+    }
+    return size
+  }
+
   /// Appends a text as a JSON string.
   ///
   /// DEL and the C1 controls are escaped although JSON does not require that, because terminals interpret them.

@@ -15,6 +15,8 @@ struct JSONRecord {
 
   private static let unexpectedArrayReason: String = "an array; write one object per line: jq -c '.[]'"
 
+  /// The most values that a record may have, which is far more than the headers in one frame can have.
+  private static let maxValueCount: Int = 1 << 20
   /// The number of characters of an unknown key that an error quotes.
   private static let maxQuotedKeyLength: Int = 40
   /// The limit below which a `Double` represents every integer exactly.
@@ -63,7 +65,7 @@ struct JSONRecord {
   private static func parseObject(_ line: [UInt8]) throws(ParseError) -> [String: JSONValue] {
     let value: JSONValue
     do throws(JSONParser.Malformed) {
-      value = try JSONParser.parse(line)
+      value = try JSONParser.parse(line, maxItemCount: maxValueCount)
     } catch {
       throw ParseError(reason: syntaxErrorReason(for: line, error: error))
     }
@@ -79,6 +81,13 @@ struct JSONRecord {
     if String(validating: line, as: UTF8.self) == nil {
       return "not UTF-8: convert it, for example with iconv -f ISO-8859-1 -t UTF-8"
     }
+    if error.kind == .tooDeep { return "it is \(JSONParser.excessiveDepth)" }
+    if error.kind == .tooManyValues {
+      let isArray = line.first(where: { !isWhitespace($0) }) == UInt8(ascii: "[")
+      return isArray
+        ? unexpectedArrayReason
+        : "it has more than \(maxValueCount) values; put large data into body, as a string"
+    }
     if let reason = multilineValueReason(for: line, error: error) { return reason }
     guard line.first(where: { !isWhitespace($0) }) == UInt8(ascii: "{") else {
       return "it is not a JSON object"
@@ -89,7 +98,7 @@ struct JSONRecord {
 
   /// Returns the reason for a line that is only the beginning of an array or an object, and nil for any other line.
   private static func multilineValueReason(for line: [UInt8], error: JSONParser.Malformed) -> String? {
-    guard error.index == line.count else { return nil }
+    guard error.kind == .syntax, error.index == line.count else { return nil }
     return switch line.first(where: { !isWhitespace($0) }) {
     case UInt8(ascii: "["): unexpectedArrayReason
     case UInt8(ascii: "{"): "an object over several lines; write one object per line: jq -c ."
@@ -103,7 +112,7 @@ struct JSONRecord {
   /// Returns why a whole input is not JSON Lines, if its first line begins an array or an object that spans lines.
   static func validationError(forFirstLine line: [UInt8]) -> String? {
     do throws(JSONParser.Malformed) {
-      _ = try JSONParser.parse(line)
+      _ = try JSONParser.parse(line, maxItemCount: maxValueCount)
       return nil
     } catch {
       return multilineValueReason(for: line, error: error)
@@ -122,6 +131,11 @@ struct JSONRecord {
   ) throws(ParseError) -> [String: JSONValue] {
     var values: [String: JSONValue] = [:]
     for (name, value) in object where value != .null || name.hasPrefix("body") {
+      // No key is that long, and normalising a huge name would take minutes.
+      guard name.utf8.count <= ShortString.maxLength else {
+        throw unknownKeyError(
+          String(String.UnicodeScalarView(name.unicodeScalars.prefix(maxQuotedKeyLength))))
+      }
       let key = name.replacing("_", with: "-")
       let previousValue = values.updateValue(value, forKey: key == "header" ? "headers" : key)
       guard previousValue == nil else { throw ParseError(reason: "it has \(name) twice") }
@@ -261,11 +275,16 @@ struct JSONRecord {
     return name
   }
 
-  /// Returns the content of a string, or the JSON text of any other value.
+  /// Returns the content of a string, the JSON text of a number or a Boolean, and otherwise an empty text.
   ///
   /// Numbers and Booleans are parsed from this text, because spreadsheets and forms export them as strings.
   private static func unquotedText(of value: JSONValue) -> String {
-    if case .text(let text) = value { text } else { String(decoding: value.encodedBytes, as: UTF8.self) }
+    switch value {
+    case .text(let text): text
+    // These values are never valid, and their JSON text can be six times as large as the record.
+    case .array, .object: ""
+    default: String(decoding: value.encodedBytes, as: UTF8.self)
+    }
   }
 
   /// Parses an ISO 8601 time or a number of seconds or milliseconds since 1970, and returns whole seconds.

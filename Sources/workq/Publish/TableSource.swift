@@ -3,6 +3,8 @@ internal import WorkQueue
 /// Supplies the rows of the tables of `--csv`, and tells the user how the tables are read.
 struct TableSource: RecordSource {
   private static let maxReportedColumns: Int = 20
+  /// The number of bytes of a name that are reported.
+  private static let maxReportedNameLength: Int = 200
 
   private let reader: CSVReader
   private let console: Console
@@ -28,6 +30,11 @@ struct TableSource: RecordSource {
   private mutating func reportNewColumns() {
     guard reader.columns != reportedColumns else { return }
     reportedColumns = reader.columns
-    console.terminalNote("columns: \(Quoted.names(reportedColumns, limit: Self.maxReportedColumns))")
+    let names = reportedColumns.map { name in
+      Quoted.truncated(Array(name.utf8), maxBytes: Self.maxReportedNameLength) {
+        String(decoding: $0, as: UTF8.self)
+      }
+    }
+    console.terminalNote("columns: \(Quoted.names(names, limit: Self.maxReportedColumns))")
   }
 }

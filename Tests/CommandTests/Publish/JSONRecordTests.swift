@@ -320,12 +320,30 @@ import WorkQueue
   }
 
   /// The parser must not exhaust the stack.
-  @Test(arguments: ["[", #"{"a":"#], [1000, 100_000])
+  @Test(arguments: ["[", #"{"a":"#], [500, 100_000])
   func `refuses deeply nested JSON`(open: String, depth: Int) {
     let deep = String(repeating: open, count: depth)
     for line in [deep, #"{"body": "x", "headers": {"a": \#(deep)"#] {
-      #expect(reason(line) != nil)
+      #expect(reason(line) == "it is nested too deeply (more than 499 levels)")
+      #expect(JSONRecord.validationError(forFirstLine: Array(line.utf8)) == nil)
     }
+  }
+
+  @Test func `accepts JSON of 499 levels`() {
+    let deep = String(repeating: "[", count: 497) + String(repeating: "]", count: 497)
+    #expect(reason(#"{"body": "x", "delivery": {"a": \#(deep)}}"#) == nil)
+  }
+
+  @Test(.slow) func `refuses a record of more values than headers can have, before it has parsed them all`() {
+    let start = "[" + String(repeating: "0,", count: 1 << 20) + "0,?"
+    #expect(reason(#"{"body": \#(start)"#)?.hasPrefix("it has more than 1048576 values") == true)
+    #expect(reason(start)?.hasPrefix("an array; ") == true)
+  }
+
+  @Test func `quotes only the beginning of a huge key, even if the key is there twice`() {
+    let key = String(repeating: "k", count: 1000)
+    let expected = "'\(key.prefix(40))' is not a property; use headers"
+    #expect(reason(#"{"body": "x", "\#(key)_": 1, "\#(key)-": 1}"#) == expected)
   }
 
   @Test func `a random or damaged JSON record yields a sensible task or a one-line reason`() {

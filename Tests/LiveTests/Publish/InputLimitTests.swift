@@ -28,4 +28,32 @@ import Testing
       .run(input: Array(#"{"body":"x","headers":{\#(headers)}}"#.utf8))
     #expect(result.status == 65, "\(result.error)")
   }
+
+  @Test(
+    .slow, .disabled(if: TestEnvironment.isSanitized),
+    arguments: [
+      (#"printf 'a\tb\tc\nx\t"'; yes | head -n 7000000; echo '"'"#, "--csv", "2 cells, but"),
+      (
+        #"printf '{"body":"","ttl":["'; head -c 30M /dev/zero | tr '\0' '\177'; echo '"]}'"#, "--jsonl",
+        "ttl must"
+      ),
+      (#"printf '{"body":['; yes 0, | head -n 9000000 | tr -d '\n'; echo ']}'"#, "--jsonl", "values; put"),
+    ])
+  func `a record is checked in little more memory than it has`(input: String, format: String, reason: String)
+    throws
+  {
+    let script = #"ulimit -v 400000; { \#(input); } | "$0" publish \#(format) -q "$1""#
+    let result = try shell(script, freshQueue()).run()
+    #expect(result.error.contains(reason), "\(result.error)")
+  }
+
+  @Test(.slow, .disabled(if: TestEnvironment.isSanitized))
+  func `--fields does not store the items of a field that it does not use`() throws {
+    let script = #"""
+      { printf '{"a":"x","b":['; yes '[[[0]]],' | head -n 1900000 | tr -d '\n'; echo ']}'; } | "$0" publish -q "$1"
+      ulimit -v 400000; "$0" work -q "$1" --drain --fields -- echo {a}
+      """#
+    let result = try shell(script, freshQueue()).run()
+    #expect(result.output == "x\n", "\(result.error)")
+  }
 }

@@ -136,6 +136,14 @@ import Testing
     try #expect(publisher.end().output.contains("columns: 'x' and 'y'"))
   }
 
+  @Test func `a terminal shows only the beginning of a long name`() throws {
+    let name = String(repeating: "n", count: 1000)
+    let table = try TemporaryFile("\(name)\n1\n")
+    defer { withExtendedLifetime(table) {} }
+    let publisher = try Program.workq("publish", "--csv", "-q", queue, "-f", table.path).inTerminal().start()
+    try #expect(publisher.end().output.contains("columns: '\(name.prefix(200))… ("))
+  }
+
   @Test func `call prints a line for each row, and publish waits for rows`() throws {
     try Program.workq("declare", queue).succeed()
     let replier = try worker(queue, ["--reply", "--count", "3"], script: "cat").start()

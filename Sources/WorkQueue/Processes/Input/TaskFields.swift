@@ -22,6 +22,7 @@ package struct TaskFields {
     do throws(JSONParser.Malformed) {
       members = try JSONParser.parseMembers(json)
     } catch {
+      if error.kind == .tooDeep { throw .invalidTask("the task's JSON is \(JSONParser.excessiveDepth)") }
       if json.first(where: { !" \t\r\n".utf8.contains($0) }) == UInt8(ascii: "{") {
         throw .invalidTask("\(Self.nonObjectReason): \(Self.describe(error, in: json))")
       }

@@ -75,8 +75,17 @@ final class ResultChannel {
   static func errorMessage(forMalformedLine line: ArraySlice<UInt8>) -> String {
     let quoted = ResultLine.sanitised(line, upTo: maxQuotedLength)
     let ellipsis = line.count > maxQuotedLength ? "…" : ""
+    return "\(problem(with: line)) on descriptor \(childDescriptor): '\(quoted)\(ellipsis)'"
+  }
+
+  private static func problem(with line: ArraySlice<UInt8>) -> String {
     let maxLength = ResultLine.maxLength(of: line)
-    let problem = line.count > maxLength ? "a line of more than \(maxLength) bytes on" : "no result on"
-    return "\(problem) descriptor \(childDescriptor): '\(quoted)\(ellipsis)'"
+    if line.count > maxLength { return "a line of more than \(maxLength) bytes" }
+    do throws(JSONParser.Malformed) {
+      _ = try JSONParser.parseMembers(Array(line))
+    } catch {
+      if error.kind == .tooDeep { return "JSON that is \(JSONParser.excessiveDepth)" }
+    }
+    return "no result"
   }
 }

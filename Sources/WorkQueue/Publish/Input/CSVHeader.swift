@@ -2,6 +2,9 @@
 ///
 /// The header is a class, because the parser would otherwise copy all of its arrays for each row.
 final class CSVHeader {
+  /// How many Unicode scalars of a name a refusal shows.
+  private static let maxQuotedNameLength: Int = 200
+
   /// The name of each column, which is its number if the header gives it no name.
   let names: [String]
   /// The names without the unnamed columns at the end, which spreadsheets add for cells that were once in use.
@@ -23,7 +26,9 @@ final class CSVHeader {
   private let totalKeySize: Int
 
   /// Reads the names from a well-formed row of UTF-8, and finds the separator unless it is given.
-  init(_ row: CSVRow, separator: UInt8?, below separatorLine: [UInt8]) throws(CSVRefusal) {
+  ///
+  /// - Throws: A refusal if the separators differ, if a name is there twice, or if the names alone exceed `sizeLimit`.
+  init(_ row: CSVRow, separator: UInt8?, below separatorLine: [UInt8], sizeLimit: Int) throws(CSVRefusal) {
     let separators = row.separatorOffsets.map { row.text[$0] }
     if let other = separators.first(where: { $0 != separators[0] }) {
       let first = Self.quoted(separator: separators[0])
@@ -35,14 +40,19 @@ final class CSVHeader {
     }
     let givenNames = Self.givenNames(in: row)
     let names = givenNames.enumerated().map { $1.isEmpty ? String($0 + 1) : $1 }
-    let jsonNames = names.map { JSONValue.text($0).encodedBytes }
+    guard names.reduce(0, { $0 + JSONValue.encodedSize(ofText: $1.utf8) }) <= sizeLimit else {
+      throw CSVRefusal(
+        reason: "line \(row.firstLine): as JSON, the header is \(CSVRowCheck.excess(over: sizeLimit))")
+    }
     var indicesByName: [String: Int] = [:]
     for (index, name) in names.enumerated() {
       guard let earlier = indicesByName.updateValue(index, forKey: name) else { continue }
       let isNumbered = givenNames[earlier].isEmpty || givenNames[index].isEmpty
+      let beginning = String(String.UnicodeScalarView(name.unicodeScalars.prefix(Self.maxQuotedNameLength)))
       throw CSVRefusal(
         reason: "columns \(earlier + 1) and \(index + 1) are both named "
-          + String(decoding: jsonNames[index], as: UTF8.self)
+          + String(decoding: JSONValue.text(beginning).encodedBytes, as: UTF8.self)
+          + (beginning == name ? "" : "…")
           + (isNumbered ? ", because an unnamed column gets its number" : "")
           + " (is the header missing? If not, give each column its own name)")
     }
@@ -55,15 +65,30 @@ final class CSVHeader {
     rowPadding = row.paddingBelow
     requiredNames = Array(names[...(namedIndices.last ?? 0)])
     text = separatorLine + row.text + [UInt8(ascii: "\n")]
-    keys = jsonNames.enumerated().map { index, name -> [UInt8] in
-      let opening = UInt8(ascii: index == 0 ? "{" : ",")
-      return [opening] + name + [UInt8(ascii: ":")]
+    keys = names.enumerated().map { index, name -> [UInt8] in
+      var key = [UInt8(ascii: index == 0 ? "{" : ",")]
+      JSONValue.text(name).write(to: &key)
+      key.append(UInt8(ascii: ":"))
+      return key
     }
-    totalKeySize = keys.joined().count
+    totalKeySize = keys.reduce(0) { $0 + $1.count }
   }
 
   /// The numbers of cells that a row may have.
   var cellCounts: ClosedRange<Int> { requiredNames.count...names.count }
+
+  /// Returns whether `object(for:)` would have at most `sizeLimit` bytes, without building the object.
+  func objectFits(for row: CSVRow, into sizeLimit: Int) -> Bool {
+    // An ordinary row fits even if each of its bytes needs the longest escape, so it is not measured.
+    let maxSize = totalKeySize + JSONValue.maxEscapeSize * row.text.count + 2 * row.cellCount + 1
+    guard maxSize > sizeLimit else { return true }
+    var size = 1
+    for index in 0..<row.cellCount {
+      guard let value = value(at: index, in: row) else { continue }
+      size += keys[index].count + JSONValue.encodedSize(ofText: value)
+    }
+    return size <= sizeLimit
+  }
 
   /// Returns a well-formed row of UTF-8 as a JSON object, with its members in the order of the columns.
   func object(for row: CSVRow) -> [UInt8] {
@@ -71,13 +96,18 @@ final class CSVHeader {
     var json: [UInt8] = []
     json.reserveCapacity(totalKeySize + row.text.count + row.cellCount + 2)
     for index in 0..<row.cellCount {
-      let value = CSVRow.unquoted(row.cell(at: index))
-      guard index < requiredNames.count || !value.isEmpty else { continue }
+      guard let value = value(at: index, in: row) else { continue }
       json += keys[index]
       JSONValue.text(String(decoding: value, as: UTF8.self)).write(to: &json)
     }
     json.append(UInt8(ascii: "}"))
     return json
+  }
+
+  /// Returns the value of a cell, or nil for an empty cell of the unnamed columns at the end, which the object omits.
+  private func value(at index: Int, in row: CSVRow) -> ArraySlice<UInt8>? {
+    let value = CSVRow.unquoted(row.cell(at: index))
+    return index < requiredNames.count || !value.isEmpty ? value : nil
   }
 
   /// Returns a separator as a user types it after `--csv=`.

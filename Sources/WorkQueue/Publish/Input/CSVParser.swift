@@ -18,11 +18,16 @@ struct CSVParser {
     let splitAtPipes: CSVRow
   }
 
+  /// The size of objects after which the rest of a chunk waits, because each row repeats the names, however long they are.
+  static let maxBatchSize: Int = 8 << 20
+
   private let options: CSVOptions
   private let inputName: String
   /// The header of an earlier input, below which the texts of the records must be readable.
   private let commonHeader: CSVHeader?
   private var transcoder: UTF8Transcoder = UTF8Transcoder()
+  /// The text of the last chunk that has not been scanned.
+  private var unread: ArraySlice<UInt8> = []
   private var scanner: CSVScanner
   /// Excel's `sep=` line with a newline, or no bytes if the table has none.
   private var separatorLine: [UInt8] = []
@@ -32,7 +37,7 @@ struct CSVParser {
   private var headerMatcher: CSVHeaderMatcher?
   private var hasReportedRepetition: Bool = false
   private var hasReportedReordering: Bool = false
-  /// The warnings about the last chunk.
+  /// The warnings about the last batch of records.
   private(set) var warnings: [String] = []
 
   init(options: CSVOptions, inputName: String, commonHeader: CSVHeader? = nil) {
@@ -42,23 +47,38 @@ struct CSVParser {
     scanner = CSVScanner(separator: options.separator)
   }
 
-  /// Returns the records that the next chunk completes; an empty chunk is the end of the table.
+  /// Whether `parseNextBatch()` must be called before the next chunk is parsed.
+  var hasUnreadText: Bool { !unread.isEmpty }
+
+  /// Returns the first batch of the records that the next chunk completes; an empty chunk is the end of the table.
   mutating func parse(_ chunk: [UInt8]) throws(CSVRefusal) -> [InputRecord] {
+    assert(!hasUnreadText, "the previous chunk must have been parsed completely")
+    unread = transcoder.transcode(chunk)[...]
+    return try parseNextBatch(endsTable: chunk.isEmpty)
+  }
+
+  /// Returns further records of the last chunk, which are all of them unless their objects exceed `maxBatchSize`.
+  mutating func parseNextBatch() throws(CSVRefusal) -> [InputRecord] { try parseNextBatch(endsTable: false) }
+
+  private mutating func parseNextBatch(endsTable: Bool) throws(CSVRefusal) -> [InputRecord] {
     warnings = []
     var records: [InputRecord] = []
-    var unread = transcoder.transcode(chunk)[...]
-    while scanner.scan(&unread) {
-      if let record = try read(scanner.row) { records.append(record) }
+    var batchSize = 0
+    while batchSize < Self.maxBatchSize, scanner.scan(&unread) {
+      if let record = try read(scanner.row) {
+        if case .object(let json) = record.content { batchSize += json.count }
+        records.append(record)
+      }
       scanner.startNextRow()
     }
     guard scanner.row.text.count <= options.sizeLimit else {
       scanner.endInput()
       let cause = CSVRowCheck.syntaxReason(for: scanner.row).map { "\($0), and " } ?? ""
       throw refusal(
-        "\(cause)the row is larger than \(options.sizeLimit >> 20) MiB, which RabbitMQ never accepts",
-        at: scanner.row, kind: .tooLarge)
+        "\(cause)the row is \(CSVRowCheck.excess(over: options.sizeLimit))", at: scanner.row, kind: .tooLarge)
     }
-    if chunk.isEmpty {
+    if endsTable {
+      assert(!hasUnreadText, "the few bytes that the transcoder holds back cannot fill a batch")
       scanner.endInput()
       if let record = try read(scanner.row) { records.append(record) }
       if let undecidedHeader { try adoptHeader(undecidedHeader.splitAtPipes) }
@@ -79,7 +99,7 @@ struct CSVParser {
     if let doubt, returnedCount == 0 { throw refusal(doubt, at: row) }
     guard !options.onlyChecks else { return nil }
     if readRepeatedHeader(row) { return nil }
-    let reason = doubt ?? CSVRowCheck.failureReason(for: row, below: header)
+    let reason = doubt ?? CSVRowCheck.failureReason(for: row, below: header, sizeLimit: options.sizeLimit)
     let content: InputRecord.Content =
       if let reason {
         .malformed(reason: "\(Self.lines(of: row)) of \(inputName): \(reason)")
@@ -151,7 +171,8 @@ struct CSVParser {
     // The first row of `--failed-to` may lack the `|`, so that file must name this separator.
     let isPipeGuessed = undecidedHeader != nil && scanner.separator == CSVRow.pipe
     let header = try CSVHeader(
-      row, separator: scanner.separator, below: isPipeGuessed ? Array("sep=|\n".utf8) : separatorLine)
+      row, separator: scanner.separator, below: isPipeGuessed ? Array("sep=|\n".utf8) : separatorLine,
+      sizeLimit: options.sizeLimit)
     if let commonHeader, commonHeader.names != header.names {
       throw CSVRefusal(
         reason: "its columns differ from those of the first table, and the file of --failed-to has only one "

@@ -35,7 +35,7 @@ package final class CSVReader {
   private var parser: CSVParser
   /// The header of the first table, with `CSVOptions.keepsText`.
   private var commonHeader: CSVHeader?
-  /// The records of the last chunk that have not been returned.
+  /// The records of the last batch that have not been returned.
   private var records: ArraySlice<InputRecord> = []
   /// The names in the last header that was read.
   package private(set) var columns: [String] = []
@@ -55,8 +55,12 @@ package final class CSVReader {
   ///
   /// A table that is refused counts as unreadable.
   package func next(bufferedOnly: Bool = false) -> ReadResult<InputRecord> {
-    while records.isEmpty, !bufferedOnly, let input = inputs.first {
+    while records.isEmpty, !bufferedOnly || parser.hasUnreadText, let input = inputs.first {
       do throws(InputError) {
+        if parser.hasUnreadText {
+          try parse(nil, of: input)
+          continue
+        }
         let reader = if let chunks { chunks } else { try ChunkReader(opening: input) }
         chunks = reader
         guard let chunk = try reader.read() else { return .wouldBlock(descriptor: reader.descriptor) }
@@ -76,10 +80,11 @@ package final class CSVReader {
     return .record(record)
   }
 
-  private func parse(_ chunk: [UInt8], of input: RecordReader.Input) throws(InputError) {
-    bytesRead += chunk.count
+  /// Sets `records` to the first batch of a new chunk, or for nil to the next batch of the last chunk.
+  private func parse(_ chunk: [UInt8]?, of input: RecordReader.Input) throws(InputError) {
+    bytesRead += chunk?.count ?? 0
     do throws(CSVRefusal) {
-      records = try parser.parse(chunk)[...]
+      records = if let chunk { try parser.parse(chunk)[...] } else { try parser.parseNextBatch()[...] }
     } catch {
       throw InputError(
         kind: error.kind, operation: "read \(input.displayName) as a table", detail: error.reason)

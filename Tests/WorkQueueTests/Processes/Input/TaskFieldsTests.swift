@@ -67,6 +67,12 @@ import Testing
     #expect(reason("{a}", body) == "the task is not a JSON object: \(defect)")
   }
 
+  @Test func `says that a task is nested too deeply`() {
+    let deep = String(repeating: "[", count: 499) + String(repeating: "]", count: 499)
+    #expect(
+      reason("{a}", #"{"a": \#(deep)}"#) == "the task's JSON is nested too deeply (more than 499 levels)")
+  }
+
   @Test(arguments: [#""x": "cut \ud83d""#, #""x": "\udc00""#, #""\ud83d": 0"#, #""x": [{"y": -1e400}]"#])
   func `a field that is not used need only have the syntax of JSON`(member: String) throws {
     try expect(expanded("{f}", #"{\#(member), "f": "a"}"#), equals: "a")

@@ -56,4 +56,12 @@ import Testing
     #expect(error.hasPrefix("a line of more than 4096 bytes on descriptor 3: 'xxx"))
     #expect(read(channel).error == nil)
   }
+
+  @Test func `says that a line is nested too deeply`() {
+    let line =
+      #"{"progress":"# + String(repeating: "[", count: 499) + String(repeating: "]", count: 499) + "}"
+    #expect(ResultLine(Array(line.utf8)[...]) == nil)
+    let message = ResultChannel.errorMessage(forMalformedLine: Array(line.utf8)[...])
+    #expect(message.hasPrefix("JSON that is nested too deeply (more than 499 levels) on descriptor 3: "))
+  }
 }

@@ -1,5 +1,6 @@
 import AMQP
 import Foundation
+import SystemSupport
 import TestSupport
 import Testing
 
@@ -202,6 +203,51 @@ private func parse(
     #expect(error?.kind == .tooLarge)
     #expect(
       refusal(Array(repeating: UInt8(ascii: ","), count: CSVScanner.maxCellCount)).contains("more than"))
+  }
+
+  @Test(arguments: ["\u{1}\u{7f}", "\u{80}\u{9f}\u{a0}ä🧀", "\"a\"\"\\\t\"", "plain", ""])
+  func `a row whose object exceeds the limit by one byte fails alone`(cell: String) throws {
+    let table = Array("a,b,\n1,\n22,\(cell),\n3,\n".utf8)
+    let objects = try parse(table)
+    var options = CSVOptions()
+    options.sizeLimit = objects[1].utf8.count
+    try expect(parse(table, options), equals: objects)
+    options.sizeLimit -= 1
+    let reason = "line 3 of stdin: as JSON, the row is larger than 0 MiB, which RabbitMQ never accepts"
+    try expect(parse(table, options), equals: [objects[0], reason, objects[2]])
+  }
+
+  @Test func `a header whose names exceed the limit as JSON refuses the table`() {
+    var options = CSVOptions()
+    options.sizeLimit = 12
+    #expect(
+      refusal(Array("\n\u{1}\u{1}\nx\n".utf8), options).hasPrefix("line 2: as JSON, the header is larger"))
+  }
+
+  @Test func `a refusal quotes only the beginning of a long name`() {
+    let name = String(repeating: "n", count: 1000)
+    #expect(refusal(Array("\(name),\(name)\n".utf8)).contains(#"both named "\#(name.prefix(200))"… ("#))
+  }
+
+  @Test func `the rows below a long header are built in batches, and none is lost after a stop`() throws {
+    let name = String(repeating: "n", count: 30_000)
+    let values = (0..<1000).map(String.init)
+    let table = Array("\(name)\n\(values.joined(separator: "\n"))\n".utf8)
+    var parser = CSVParser(options: CSVOptions(), inputName: "stdin")
+    #expect(try parser.parse(table).count < values.count / 3)
+
+    let directory = try ScratchDirectory()
+    defer { withExtendedLifetime(directory) {} }
+    let path = "\(directory.path)/table"
+    try Data(table).write(to: URL(filePath: path))
+    for isStopping in [false, true] {
+      let reader = CSVReader([.file(FilePath(path))], options: CSVOptions(keepsText: true)) { _ in }
+      var texts: [String] = []
+      while case .record(let record) = reader.next(bufferedOnly: isStopping && !texts.isEmpty) {
+        texts.append(String(decoding: record.text, as: UTF8.self))
+      }
+      #expect(texts == values)
+    }
   }
 
   @Test func `random bytes give objects or reasons, whatever the chunks are`() throws {
