@@ -28,8 +28,13 @@ struct MissingSeparatorAdvice {
     } else if isPath, !scanner.remainingArguments.isEmpty {
       return error(at: first, rightLine: asCommand)
     } else if !mayBeProgram || scanner.remainingArguments.isEmpty {
+      // A path or a second operand shows that a command was meant, whose tasks simulated work would use up.
+      let maySimulate: Bool = !isPath && nextOperandIndex(after: scanner) == nil
+      let simulation: String =
+        maySimulate ? "; to use up its tasks with simulated work: work -q \(queue)" : ""
       return UsageError(
-        reason(at: first), advice: "for a queue, add a command: \(asQueue); for a command, put -- before it")
+        reason(at: first),
+        advice: "for a queue, add a command: \(asQueue)\(simulation); for a command, put -- before it")
     }
     // In `work test ./job`, test is the queue, but in `work nice ./job`, nice is the command. A wrong guess would use up the
     // tasks of the default queue.

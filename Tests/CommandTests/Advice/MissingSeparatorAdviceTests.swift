@@ -35,6 +35,16 @@ import Testing
   }
 
   @Test(arguments: [
+    ("photos", true), ("photos -j 4", true), ("photos ./missing", false), ("./photos", false),
+  ])
+  func `offers -q for simulated work, unless a command seems to be meant`(typed: String, isOffered: Bool) {
+    let message = message(["work"] + typed.split(separator: " ").map(String.init))
+    #expect(message.contains("photos -- COMMAND"), "\(message)")
+    #expect(message.contains("simulated work: work -q ") == isOffered, "\(message)")
+    #expect(message.contains("work -q photos;") == isOffered, "\(message)")
+  }
+
+  @Test(arguments: [
     "jobs cat -u bob:SECRET", "env PASSWORD=SECRET cat", "./job --token=SECRET", "cat -u bob:SECRET cat",
   ])
   func `shows no argument of the command`(typed: String) {
