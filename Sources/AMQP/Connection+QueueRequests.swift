@@ -59,12 +59,20 @@ extension Connection {
     let operation = request.operation
     switch request {
     case .declare(let queue, let isPassive):
-      var declare = unsafe amqp_queue_declare_t(
-        ticket: 0, queue: try pool.shortString(queue.name), passive: isPassive ? 1 : 0,
-        durable: queue.isDurable ? 1 : 0, exclusive: queue.isExclusive ? 1 : 0,
-        auto_delete: queue.isAutoDelete ? 1 : 0, nowait: 0, arguments: pool.table(queue.arguments))
+      var declare = try unsafe declareMethod(for: queue, isPassive: isPassive)
       try unsafe channel.sendRequest(
         AMQP_QUEUE_DECLARE_METHOD, method: &declare, using: &writer, operation: operation)
+    case .declarePassiveUnderLock(let name, let lock):
+      var acquire = try unsafe declareMethod(for: lock, isPassive: false)
+      unsafe acquire.nowait = 1
+      var inspect = try unsafe declareMethod(for: Queue(name: name), isPassive: true)
+      var release = unsafe amqp_queue_delete_t(
+        ticket: 0, queue: acquire.queue, if_unused: 0, if_empty: 0, nowait: 1)
+      try channel.open(using: &writer)
+      try unsafe writer.appendMethod(AMQP_QUEUE_DECLARE_METHOD, on: channel.number, fields: &acquire)
+      try unsafe channel.sendRequest(
+        AMQP_QUEUE_DECLARE_METHOD, method: &inspect, using: &writer, operation: operation)
+      try unsafe writer.appendMethod(AMQP_QUEUE_DELETE_METHOD, on: channel.number, fields: &release)
     case .purge(let name):
       var purge = unsafe amqp_queue_purge_t(ticket: 0, queue: try pool.shortString(name), nowait: 0)
       try unsafe channel.sendRequest(
@@ -84,6 +92,14 @@ extension Connection {
       try unsafe channel.sendRequest(
         AMQP_QUEUE_BIND_METHOD, method: &bind, using: &writer, operation: operation)
     }
+  }
+
+  /// Returns the fields of `queue.declare`, which are valid until `pool` is recycled.
+  private func declareMethod(for queue: Queue, isPassive: Bool) throws(AMQPError) -> amqp_queue_declare_t {
+    unsafe amqp_queue_declare_t(
+      ticket: 0, queue: try pool.shortString(queue.name), passive: isPassive ? 1 : 0,
+      durable: queue.isDurable ? 1 : 0, exclusive: queue.isExclusive ? 1 : 0,
+      auto_delete: queue.isAutoDelete ? 1 : 0, nowait: 0, arguments: pool.table(queue.arguments))
   }
 
   /// Handles a method on the channel of a pending request, and returns the response if the method is one.

@@ -108,6 +108,17 @@ import Testing
     try expectEmpty(queue)
   }
 
+  @Test func `a drain that SIGTERM cuts short exits with 143 as PID 1`() throws {
+    let image = try Image()
+    let queue = freshQueue()
+    try publish([String(repeating: ".", count: 60)], to: queue)
+    let arguments = ["work", "-q", queue, "--fake", "--drain", "--grace", "0"]
+    let container = try image.program(arguments, isFirst: true).start()
+    try container.waitForOutput("Received")
+    try signal(container, SIGTERM)
+    try expect(container.end().status, equals: 128 + SIGTERM)
+  }
+
   @Test func `requeues its task and exits with 128+N when it receives a second signal as PID 1`() throws {
     let image = try Image()
     let queue = freshQueue()

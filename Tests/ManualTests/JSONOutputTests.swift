@@ -80,7 +80,7 @@ import Testing
     arguments: [
       Line(0, "publish -q QUEUE task"), Line(0, "publish -q QUEUE --lines", input: "a\nb\n"),
       Line(0, "work -q QUEUE --drain --fake --dot 0", before: publish),
-      Line(0, "work -q QUEUE --drain --retry-delay 1h -- ls /nonexistent", before: publish),
+      Line(0, "work -q QUEUE --count 1 --retry-delay 1h -- ls /nonexistent", before: publish),
       Line(0, "peek QUEUE", before: publish),
       Line(0, "peek QUEUE --all --delay 1h", before: "publish -q QUEUE --delay 1h task"),
       Line(0, "move QUEUE QUEUE.to", before: publish, "declare QUEUE.to"),
@@ -128,6 +128,7 @@ import Testing
       Line(78, "work -q QUEUE -- /nonexistent/command", before: publish),
       Line(1, "work -q QUEUE --drain --on-failure park -- ls /nonexistent", before: publish),
       Line(1, "work -q QUEUE --drain --timeout 100ms --on-failure drop -- sleep 60", before: publish),
+      Line(75, "work -q QUEUE --drain --retry-delay 1h -- ls /nonexistent", before: publish),
       Line(75, "status --max-waiting 0 QUEUE", before: publish),
       Line(78, "declare --type quorum QUEUE", before: "declare QUEUE --type classic"),
       Line(75, "purge --force --delete --if-empty QUEUE", before: "declare QUEUE --type classic", publish),

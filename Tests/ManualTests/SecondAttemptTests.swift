@@ -201,7 +201,8 @@ import Testing
   func `a stopped training continues with its weights, and leaves no checkpoint`(type: String) throws {
     let (recipe, worker) = try trainingCommands()
     let inspection = "cat cats.model dogs.model; find . -name '*.checkpoint'"
-    let commands = [writeModel(stoppingInEpoch: 1), recipe, "test -e cats.*.checkpoint", worker, inspection]
+    let stopped = recipe.replacing(worker, with: "\(worker) || test $? = 143")
+    let commands = [writeModel(stoppingInEpoch: 1), stopped, "test -e cats.*.checkpoint", worker, inspection]
     try expect(run(commands, type: type), equals: ["0 1 2", "0 1 2"])
   }
 
@@ -209,7 +210,8 @@ import Testing
   func `a training that is stopped in its last epoch runs each epoch once`(type: String) throws {
     let (recipe, worker) = try trainingCommands()
     let inspection = "cat cats.epochs cats.model"
-    let commands = [writeModel(stoppingInEpoch: 2), recipe, "test -e stopped", worker, inspection]
+    let stopped = recipe.replacing(worker, with: "\(worker) || test $? = 143")
+    let commands = [writeModel(stoppingInEpoch: 2), stopped, "test -e stopped", worker, inspection]
     try expect(run(commands, type: type), equals: ["0", "1", "2", "0 1 2"])
   }
 

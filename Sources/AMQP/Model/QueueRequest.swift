@@ -7,6 +7,12 @@ package enum QueueRequest: Equatable, Sendable {
   ///
   /// An existing queue must have the same properties. A passive declare compares no properties and creates nothing.
   case declare(Queue, isPassive: Bool = false)
+  /// Declares the exclusive queue `lock`, declares a queue passively, and deletes `lock` again.
+  ///
+  /// The three methods go out together on one channel, so the client has the lock only while the broker handles them,
+  /// however slow the network is. The response is that to the passive declare. If the broker refuses the lock, it skips
+  /// the rest; if it refuses the passive declare, the lock lasts as long as the connection.
+  case declarePassiveUnderLock(String, lock: Queue)
   /// Removes the ready tasks of a queue (`queue.purge`), but not its unacked tasks.
   case purge(String)
   /// Deletes a queue and its tasks (`queue.delete`), including its unacked tasks.
@@ -21,7 +27,7 @@ package enum QueueRequest: Equatable, Sendable {
 
   var queueName: String {
     switch self {
-    case .declare(let queue, _): queue.name
+    case .declare(let queue, _), .declarePassiveUnderLock(_, let queue): queue.name
     case .purge(let name), .delete(let name, _, _), .bind(let name, _, _): name
     }
   }
@@ -35,6 +41,7 @@ package enum QueueRequest: Equatable, Sendable {
     switch self {
     case .declare(let queue, isPassive: true): "\(AMQPError.passiveDeclareOperation) '\(queue.name)'"
     case .declare(let queue, isPassive: false): "declare queue '\(queue.name)'"
+    case .declarePassiveUnderLock(let name, _): "lock queue '\(name)'"
     case .purge(let name): "purge queue '\(name)'"
     case .delete(let name, _, _): "delete queue '\(name)'"
     case .bind(let name, let exchange, _): "bind queue '\(name)' to exchange '\(exchange)'"

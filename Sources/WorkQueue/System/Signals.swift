@@ -175,10 +175,13 @@ package struct Signals: ~Copyable {
   static func maskBit(of signal: Int32) -> UInt64 { 1 << UInt64(signal - 1) }
 
   /// Ends the process by raising a signal, so that a shell reports 128+N and also leaves a loop that runs the process.
+  ///
+  /// The process leaves no core file, which SIGQUIT and SIGXCPU would write by default, with the broker's password in it.
   package static func die(by number: Int32) -> Never {
+    csystem_become_non_dumpable()
     signal(number, SIG_DFL)
     raise(number)
-    // The default action of some signals does not end the process.
+    // The kernel spares process 1, as of a container, from the default action of a signal.
     exit(signalExitStatusBase + number)
   }
 

@@ -36,8 +36,8 @@ struct IdleDetector {
     var hasAlarm: Bool = false
     /// Whether replies may be missing although no consumer is silent.
     var mayLackReplies: Bool = false
-    /// Whether the broker may hold due retries; see `HiddenRetries`.
-    var mayHideRetries: Bool = false
+    /// Whether a reader may hold tasks, or the broker may hold due retries (`HiddenRetries`).
+    var mayHideTasks: Bool = false
     /// The conversions that the last search has found.
     var conversions: [UnfinishedConversion] = []
   }
@@ -74,11 +74,22 @@ struct IdleDetector {
   /// Whether the last count was empty.
   var isConfirmingIdle: Bool { firstEmptyCount != nil }
 
+  /// When the current series of empty counts began.
+  var seriesStartTime: Instant? { firstEmptyCount?.time }
+
+  /// Lets the current series of empty counts begin at `time`, unless it has begun later.
+  mutating func postponeSeries(to time: Instant) {
+    if let startTime = seriesStartTime { firstEmptyCount?.time = max(startTime, time) }
+  }
+
+  /// Ends the current series of empty counts, because they have missed tasks.
+  mutating func abandonSeries() { firstEmptyCount = nil }
+
   /// Judges a count.
   mutating func evaluate(_ count: Count) -> Verdict {
     let previousDoubts = doubts
     let isSettled = updateDoubts(from: count)
-    let isEmpty = !count.mayHideRetries && count.workloads.allSatisfy { !$0.hasTasks && $0.countError == nil }
+    let isEmpty = !count.mayHideTasks && count.workloads.allSatisfy { !$0.hasTasks && $0.countError == nil }
     // If a consumer has just begun to reply, the earlier counts have not seen its tasks.
     if doubts != previousDoubts || firstEmptyCount?.queues != count.queues { firstEmptyCount = nil }
     guard isEmpty, isSettled else {

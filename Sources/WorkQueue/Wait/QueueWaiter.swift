@@ -4,7 +4,8 @@ package import SystemSupport
 /// Waits until no task of some work queues is waiting, running or scheduled (`workq wait`).
 ///
 /// The waiter counts the tasks with a `WorkloadCounter`, about twice a second, until an `IdleDetector` is content. It
-/// reconnects for as long as necessary once the first count has succeeded.
+/// also makes sure that no reader such as `workq peek` has hidden tasks from these counts. It reconnects for as long as
+/// necessary once the first count has succeeded.
 package final class QueueWaiter {
   /// What the waiter reports; all events but `counted` and `outage` are reported once.
   package enum Event {
@@ -19,6 +20,8 @@ package final class QueueWaiter {
     case alarm(reason: String)
     /// No count shows a task, but the broker may hold due retries for this much longer, so the waiter keeps waiting.
     case hiddenRetries(Duration)
+    /// No count shows a task, but a reader has the lock of this queue, so the waiter keeps waiting.
+    case reader(queue: String)
     /// A worker of this queue uses `--retry-by broker`, whose retries no count includes.
     case brokerRetries(queue: String)
     /// A conversion is running, so the waiter keeps waiting, or is unidentified, so the waiter ignores it.
@@ -60,6 +63,9 @@ package final class QueueWaiter {
   private var detector: IdleDetector = IdleDetector()
   /// Nil if the wait may end although the broker may hold due retries.
   private var hiddenRetries: HiddenRetries?
+  private let awaitsReaders: Bool
+  /// The queue whose reader keeps the wait from ending, if there is one.
+  package private(set) var queueWithReader: String?
   private var slowdown: Backoff = QueueWaiter.initialSlowdown
   private var searchBackoff: Backoff = QueueWaiter.initialSearchBackoff
   private var nextSearchTime: Instant = .past
@@ -74,10 +80,11 @@ package final class QueueWaiter {
 
   /// Creates a waiter that gives up at `deadline`.
   ///
+  /// With `awaitsHiddenTasks`, the waiter also waits for readers, and for the retries that a broker hides after an outage.
   /// `resolveFamilies` returns the family of each work queue, given the related queues that the registry lists.
   package init(
     workQueues: [String], brokers: BrokerList, options: Connection.Options, deadline: Instant,
-    awaitsHiddenRetries: Bool,
+    awaitsHiddenTasks: Bool,
     resolveFamilies: @escaping (_ registry: RegistryContents) -> [QueueFamily],
     report: @escaping (Event) -> Void
   ) {
@@ -87,7 +94,8 @@ package final class QueueWaiter {
     self.resolveFamilies = resolveFamilies
     self.deadline = deadline
     self.report = report
-    hiddenRetries = awaitsHiddenRetries ? HiddenRetries() : nil
+    hiddenRetries = awaitsHiddenTasks ? HiddenRetries() : nil
+    awaitsReaders = awaitsHiddenTasks
     connector = ReconnectingConnection(brokers: brokers, options: options, retryTimeout: .zero)
   }
 
@@ -159,12 +167,52 @@ package final class QueueWaiter {
     workloads = counter.workloads
     report(.counted(workloads))
     reportBrokerRetries()
-    guard verdict != .idle else {
+    if awaitsReaders { try checkReaders(with: counter, afterCountAt: requestTime, verdict: verdict) }
+    if verdict == .idle, detector.isConfirmingIdle {
       return .idle(doubts: detector.doubts, registry: counter.lastRegistry)
     }
     reportObstacles(alarmReason: counter.survey.alarmReason, mayLackReplies: counter.survey.mayLackReplies)
     slowDownIfCountsAreLogged(by: counter)
     return nil
+  }
+
+  /// Looks for readers at both ends of a series of empty counts, and abandons the series if one may have hidden tasks.
+  ///
+  /// The first look lets the later counts follow the tasks that a reader has just returned. The second look is for a
+  /// reader that has begun since, and hides parked tasks.
+  private func checkReaders(
+    with counter: WorkloadCounter, afterCountAt time: Instant, verdict: IdleDetector.Verdict
+  ) throws(AMQPError) {
+    if let queue = queueWithReader {
+      let outcome: ReadingLock.Outcome = try counter.countBetweenReaders(queue, timeout: .zero)
+      if outcome != .timedOut { queueWithReader = nil }
+      return
+    }
+    guard verdict == .idle || detector.seriesStartTime == time else { return }
+    guard try excludeReaders(with: counter) else { return detector.abandonSeries() }
+    // The look may have waited for a reader, so only the time of one count before its end is part of the series.
+    detector.postponeSeries(to: .after(.zero - Self.replyTimeout))
+  }
+
+  /// Returns whether no reader has hidden tasks from the last count, and records a reader that is still there.
+  private func excludeReaders(with counter: WorkloadCounter) throws(AMQPError) -> Bool {
+    // The work queues come last, because the tasks of the other queues can move there meanwhile.
+    let snapshots: [QueueSnapshot] = workloads.flatMap(\.snapshots.related) + workloads.map(\.snapshots.work)
+    for snapshot in snapshots where !snapshot.isMissing {
+      let name: String = snapshot.member.name
+      switch try counter.countBetweenReaders(name, timeout: ReadingLock.noticeDelay) {
+      case .granted(let status):
+        if snapshot.status?.readyCount == 0, status.readyCount > 0 { return false }
+      case .refused:
+        break
+      case .timedOut:
+        queueWithReader = name
+        reportOnce(.reader(queue: name), key: "reader \(name)")
+        return false
+      }
+      counter.keepAlive()
+    }
+    return true
   }
 
   /// Returns the reason to exit, unless each missing work queue is being recreated, or is back already.
@@ -236,13 +284,14 @@ package final class QueueWaiter {
       time: time, workloads: counter.workloads, queues: counter.knownQueues, isSearch: isSearch,
       searchError: counter.searchError, refusal: counter.survey.refusal,
       hasAlarm: counter.survey.alarmReason != nil, mayLackReplies: counter.survey.mayLackReplies,
-      mayHideRetries: time < hiddenRetries?.endTime ?? .past, conversions: counter.conversions)
+      mayHideTasks: queueWithReader != nil || time < hiddenRetries?.endTime ?? .past,
+      conversions: counter.conversions)
   }
 
   /// Pauses if each count needs a new connection or meets an error, unless the end is near.
   private func slowDownIfCountsAreLogged(by counter: WorkloadCounter) {
     let isLogged =
-      counter.survey.alarmReason != nil || counter.hasRunningConversion
+      counter.survey.alarmReason != nil || counter.hasRunningConversion || queueWithReader != nil
       || workloads.contains { $0.countError != nil }
     guard isLogged else {
       slowdown = Self.initialSlowdown

@@ -178,6 +178,11 @@ final class WorkloadCounter {
     }
   }
 
+  /// Counts a queue at a moment without a reader such as `workq peek`, for which this waits up to `timeout`.
+  func countBetweenReaders(_ queue: String, timeout: Duration) throws(AMQPError) -> ReadingLock.Outcome {
+    try ReadingLock.count(queue, on: &connection, within: timeout)
+  }
+
   // MARK: The connections
 
   /// Returns whether a queue may delay retries itself, which a quorum queue can from RabbitMQ 4.3 on.

@@ -1,3 +1,5 @@
+internal import SystemSupport
+
 /// How one attempt at a task has ended, and what the worker has decided to do with the task.
 package final class AttemptResult {
   package let task: HeldTask
@@ -15,6 +17,8 @@ package final class AttemptResult {
   private(set) var output: [UInt8]
   /// The output of the whole batch, if the task has no output of its own.
   let batchOutput: BatchOutput?
+  /// Why the attempt's file of `--output-dir` lacks some of the command's output, if it does.
+  let outputFileError: SystemError?
   /// What becomes of the task.
   ///
   /// This is set before the result is reported. Afterwards it changes only if a publish fails, through
@@ -33,7 +37,7 @@ package final class AttemptResult {
   init(
     of task: HeldTask, runResult: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
     usage: ResourceUsage? = nil, stderr: StderrExcerpt = StderrExcerpt(), output: [UInt8] = [],
-    batchOutput: BatchOutput? = nil
+    batchOutput: BatchOutput? = nil, outputFileError: SystemError? = nil
   ) {
     self.task = task
     self.runResult = line.map { .exited($0.exitStatus) } ?? runResult
@@ -42,6 +46,7 @@ package final class AttemptResult {
     self.stderr = stderr
     self.output = line?.output ?? output
     self.batchOutput = batchOutput
+    self.outputFileError = outputFileError
     reportedReason = line?.reason
     requestedRetryDelay = line?.retryDelay
   }
@@ -68,7 +73,15 @@ package final class AttemptResult {
   /// Why the attempt failed: in the command's words if it gave a reason, otherwise in the worker's.
   var failureReason: String { reportedReason ?? runResult.description }
 
-  var hasOversizedOutput: Bool { output.count > CommandOutput.maxCapturedStdoutSize }
+  private var hasOversizedOutput: Bool { output.count > CommandOutput.maxCapturedStdoutSize }
+
+  /// Why the task cannot count as done even if its command has succeeded; nil if nothing is wrong with the output.
+  var outputFault: String? {
+    if hasOversizedOutput {
+      return "its output has more than \(CommandOutput.maxCapturedStdoutSize >> 20) MiB"
+    }
+    return outputFileError.map { "its output file is incomplete: \($0.description)" }
+  }
 
   /// Replaces the command's result before the decision, so that the task is requeued without using an attempt.
   func recordLostOutput() { runResult = .outputLost }

@@ -14,9 +14,13 @@ internal import SystemSupport
 /// A throttled worker cannot take the first step, and may have just requeued more tasks than the queue applies in seconds. So it
 /// verifies a count of zero with `basic.get`, whose response follows the nacks, and then counts once more.
 ///
-/// The stories drain-of-late-task and drain-of-returned-task show the races.
+/// No count includes the tasks that a reader such as `workq peek` holds. So between the two steps, the drain waits until
+/// each queue has been without a reader. It is still subscribed then, and gets what one reader returns before the next
+/// reader can take it.
+///
+/// The stories drain-of-late-task, drain-of-returned-task and drain-beside-reader show the races.
 final class ExitMonitor<Source: MonitoredConsumer> {
-  enum Verdict {
+  enum Verdict: Equatable {
     case keepRunning
     /// `--max-time` is up, although tasks may be waiting.
     case timeUp
@@ -24,6 +28,15 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     case noTasksLeft
     /// Only unconfirmed publishes were left for too long; the worker requeues their tasks and stops.
     case publishesTimedOut
+    /// A reader may hold tasks of this queue, and the drain waits no longer.
+    case readerTimedOut(queue: String)
+  }
+
+  /// How far a drain has got with the search for readers.
+  private enum ReaderCheck {
+    case notBegun
+    case running
+    case passed
   }
 
   /// The state of one period without tasks, which starts afresh with each delivery.
@@ -43,6 +56,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     var doubtCount: Int = 0
     /// Whether `basic.get` was sent since the last count that found tasks.
     var hasVerifiedZero: Bool = false
+    var readerCheck: ReaderCheck = .notBegun
 
     /// Whether the queues should have subscriptions.
     var expectsSubscriptions: Bool { wantsTasks && readySince != nil }
@@ -60,6 +74,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   private static var publishTimeout: Duration { .seconds(30) }
 
   private let consumers: [Source]
+  private let readers: any ReaderFinder
   private let limits: RunLimits
   private let tasks: TaskTable
   private let gates: Gates
@@ -69,8 +84,12 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   private var idlePeriod: IdlePeriod = IdlePeriod()
   private var onlyPublishingSince: Instant?
 
-  init(consumers: [Source], limits: RunLimits, tasks: TaskTable, gates: Gates, timer: LoopTimer) {
+  init(
+    consumers: [Source], readers: any ReaderFinder, limits: RunLimits, tasks: TaskTable, gates: Gates,
+    timer: LoopTimer
+  ) {
     self.consumers = consumers
+    self.readers = readers
     self.limits = limits
     self.tasks = tasks
     self.gates = gates
@@ -103,6 +122,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
 
     updateIdlePeriod()
     guard idlePeriod.receivedCount != nil else { return .keepRunning }
+    if idlePeriod.readerCheck == .running, let verdict = advanceReaderCheck() { return verdict }
     if let readySince = idlePeriod.readySince, let timeout = limits.idleTimeout {
       if timer.isDueOrSchedule(readySince + timeout) { return .noTasksLeft }
     }
@@ -126,6 +146,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
 
     let receivedCount = isIdle ? tasks.receivedCount : nil
     if receivedCount != idlePeriod.receivedCount {
+      if idlePeriod.readerCheck == .running { readers.reset() }
       // Several queues are all subscribed only after the prioritizer has found them empty, so no delivery is on its
       // way.
       let delay = consumers.count > 1 ? .zero : Self.firstCountDelay
@@ -135,14 +156,33 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     if isIdle, !isThrottled, idlePeriod.readySince == nil { idlePeriod.readySince = timer.turnTime }
   }
 
+  /// Continues the search for readers, and returns nil when the drain may take its second step.
+  private func advanceReaderCheck() -> Verdict? {
+    switch readers.advance() {
+    case .pending:
+      return .keepRunning
+    case .reader:
+      // `--idle-timeout` must not end the drain just when the reader returns its tasks.
+      if idlePeriod.readySince != nil { idlePeriod.readySince = timer.turnTime }
+      return .keepRunning
+    case .timedOut(let queue):
+      return .readerTimedOut(queue: queue)
+    case .noReader:
+      idlePeriod.readerCheck = .passed
+      return nil
+    }
+  }
+
   /// Judges the responses to the last passive declares, and sends the next ones when they are due.
   private func advanceDrain(retries: RetryCalendar, requeueDeadline: Instant) -> Verdict {
     guard !consumers.contains(where: \.isStatusPending) else { return .keepRunning }
     if let retryTime = nextAwaitedRetry(in: retries) {
       idlePeriod.wantsTasks = true
+      idlePeriod.readerCheck = .notBegun
       idlePeriod.nextCountTime = retryTime
     }
     if idlePeriod.nextCountTime == nil { scheduleCountUnlessEmpty(requeueDeadline: requeueDeadline) }
+    guard idlePeriod.readerCheck != .running else { return .keepRunning }
     guard let nextCountTime = idlePeriod.nextCountTime else { return .noTasksLeft }
     // The count behind a `basic.get` waits for the response, by which a busy queue has caught up.
     guard !consumers.contains(where: \.isStatusPending) else { return .keepRunning }
@@ -157,12 +197,13 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     return .keepRunning
   }
 
-  /// Sets the time of the next count, unless the last counts prove that the queues are empty.
+  /// Schedules the next count or begins the search for readers, unless the last counts prove that the queues are empty.
   private func scheduleCountUnlessEmpty(requeueDeadline: Instant) {
     let isThrottled = idlePeriod.readySince == nil
     if consumers.contains(where: { $0.readyCount > 0 }) {
       idlePeriod.wantsTasks = true
       idlePeriod.hasVerifiedZero = false
+      idlePeriod.readerCheck = .notBegun
       idlePeriod.nextCountTime =
         timer.turnTime + (isThrottled ? Self.throttledCountInterval : Self.countInterval)
       return
@@ -175,6 +216,9 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     if mayMissRequeuedTask || (missesOwnConsumer && idlePeriod.doubtCount < Self.maxDoubts) {
       idlePeriod.doubtCount += 1
       idlePeriod.nextCountTime = timer.turnTime + Self.countInterval
+    } else if idlePeriod.readerCheck == .notBegun {
+      idlePeriod.readerCheck = .running
+      timer.setNeedsAnotherPass()
     } else if idlePeriod.expectsSubscriptions {
       idlePeriod.wantsTasks = false
       idlePeriod.nextCountTime = timer.turnTime
@@ -189,14 +233,13 @@ final class ExitMonitor<Source: MonitoredConsumer> {
 
   /// Returns until when the drain waits for its next retry, or nil if it waits for none.
   ///
-  /// A drain waits for all its retries if the options say so, and otherwise for those that are due within
-  /// `--idle-timeout`.
+  /// A drain waits for all its retries if the options say so, and otherwise for those that are on their way, or are due
+  /// within `--idle-timeout`.
   private func nextAwaitedRetry(in retries: RetryCalendar) -> Instant? {
     if limits.waitsForRetries {
       return retries.nextExpectedTime(gracePeriod: RetryCalendar.drainGracePeriod, now: timer.currentTime())
     }
-    guard let idleTimeout = limits.idleTimeout else { return nil }
     let now = timer.currentTime()
-    return retries.nextExpectedTime(dueBy: now + idleTimeout, now: now)
+    return retries.nextExpectedTime(dueBy: now + (limits.idleTimeout ?? .zero), now: now)
   }
 }

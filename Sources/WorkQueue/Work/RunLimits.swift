@@ -16,6 +16,9 @@ package struct RunLimits: Equatable, Sendable {
   /// Whether any limit is set; the exit code of such a bounded run says whether its tasks have succeeded.
   package var isBounded: Bool { maxTaskCount != nil || drains || idleTimeout != nil || maxTime != nil }
 
+  /// Whether the user has asked for an amount of work, so that a run which a signal cuts short is incomplete.
+  package var hasGoal: Bool { drains || maxTaskCount != nil }
+
   /// Whether the run ends when the queues have no tasks, and so needs every queue to be reachable.
   package var stopsWhenIdle: Bool { drains || idleTimeout != nil }
 

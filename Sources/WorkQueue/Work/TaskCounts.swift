@@ -66,6 +66,10 @@ package struct TaskCounts: Equatable, Sendable {
   /// Each retry either waits in that queue, or has gone to another worker. This is set only at the worker's exit, and
   /// not if the worker has run out of tasks.
   package internal(set) var overdueRetriesByQueue: [String: Int] = [:]
+  /// This worker's retries that are still to come, with those by the broker; set only when it has run out of tasks.
+  package internal(set) var leftRetryCount: Int = 0
+  /// The files of `--output-dir` that have lost output after their tasks were done; set only at the worker's exit.
+  package internal(set) var incompleteFileCount: Int = 0
   /// The runs of the command that have failed, whatever has become of their tasks.
   package var failedAttempts: Int = 0
   /// The parked and dropped tasks, by the reason for their last failure.

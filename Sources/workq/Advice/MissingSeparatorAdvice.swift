@@ -28,8 +28,8 @@ struct MissingSeparatorAdvice {
     } else if isPath, !scanner.remainingArguments.isEmpty {
       return error(at: first, rightLine: asCommand)
     } else if !mayBeProgram || scanner.remainingArguments.isEmpty {
-      // A path or a second operand shows that a command was meant, whose tasks simulated work would use up.
-      let maySimulate: Bool = !isPath && nextOperandIndex(after: scanner) == nil
+      // A program or a second operand shows that a command was meant, whose tasks simulated work would use up.
+      let maySimulate: Bool = !mayBeProgram && nextOperandIndex(after: scanner) == nil
       let simulation: String =
         maySimulate ? "; to use up its tasks with simulated work: work -q \(queue)" : ""
       return UsageError(

@@ -93,7 +93,7 @@ enum Suggestion {
     let looksLikeFilter: Bool = isPurge && ["failed-queue", "delay"].contains(similar)
     return UsageError(
       "\(reason); did you mean '--\(similar)'?",
-      advice: looksLikeFilter ? "with that option, the waiting tasks are still removed" : nil)
+      advice: looksLikeFilter ? "that option does not choose the tasks to remove" : nil)
   }
 
   /// Returns the right command if an unknown option of `purge` asks for only the tasks in one state.

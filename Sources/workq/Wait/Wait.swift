@@ -31,7 +31,7 @@ struct Wait {
     DefaultQueueAdvice(settings, for: .wait).report(at: brokers, options: options)
     let waiter = QueueWaiter(
       workQueues: queues, brokers: brokers, options: options, deadline: deadline,
-      awaitsHiddenRetries: !settings.wait.ignoresDoubts,
+      awaitsHiddenTasks: !settings.wait.ignoresDoubts,
       resolveFamilies: { [queues] registry in
         let names = settings.queueFamily.registeredNames(in: registry)
         return queues.map { settings.queueFamily.family(of: $0, registeredNames: names[$0] ?? []) }
@@ -79,7 +79,10 @@ struct Wait {
       return "the tasks cannot be counted: \(error.detail)"
     }
     let busyWorkloads = waiter.workloads.filter(\.hasTasks)
-    guard !busyWorkloads.isEmpty else { return "it is not certain yet whether tasks are left" }
+    guard !busyWorkloads.isEmpty else {
+      return waiter.queueWithReader.map(WaitReport.readerText)
+        ?? "it is not certain yet whether tasks are left"
+    }
     let counts = busyWorkloads.map { "\(WaitReport.counts(of: $0)) in '\($0.workQueue)'" }
     return "tasks are left: \(counts.joined(separator: "; "))"
   }
@@ -213,9 +216,10 @@ extension Wait {
           details: "Even for empty queues, the wait takes two seconds. The default is no limit.",
           apply: OptionValue.duration { $0.wait.timeout = $1 }),
         .flag(
-          "force", short: "f", common: true, summary: "Ignore consumers that do not answer",
+          "force", short: "f", common: true, summary: "Ignore readers and silent consumers",
           details: """
-            Such consumers are usually other programs, whose running tasks workq cannot see. With this option, \
+            A reader is a command such as `peek`, which holds tasks for a while. Silent consumers are usually other \
+            programs, whose running tasks workq cannot see. With this option, \
             `wait` also ignores the retries that it cannot count, because their queues are unknown, or because \
             RabbitMQ hides them after a restart, and the tasks of an interrupted `declare --recreate`.
             """

@@ -44,6 +44,8 @@ final class WaitReport {
           + "still waiting")
     case .hiddenRetries(let duration):
       console.warning("\(HiddenRetries.message(waitingFor: duration)) (to skip that, use --force)")
+    case .reader(let queue):
+      console.warning("\(Self.readerText(for: queue)); still waiting (to ignore that, use --force)")
     case .brokerRetries(let queue):
       // The exit code may be 0 although a retry is still to run, so `--quiet` must not hide this.
       console.alwaysWarn(
@@ -112,6 +114,10 @@ final class WaitReport {
     ]
     return counts.filter { $0.count > 0 }.map { "\(NumberFormat.grouped($0.count)) \($0.label)" }
       .joined(separator: ", ")
+  }
+
+  static func readerText(for queue: String) -> String {
+    "another command is reading '\(queue)', and may hold its tasks"
   }
 
   static func description(of doubt: WaitDoubt) -> String {

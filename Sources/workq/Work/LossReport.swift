@@ -54,7 +54,7 @@ final class LossReport {
       lastKillTitle = task?.identifyingTitle
       return takeKillWarningIfDue()
     case .outputFileFailed(let path, let reason):
-      return "cannot write to '\(path)': \(reason); the command continues, but its output is incomplete"
+      return "cannot write to '\(path)': \(reason), so that output is incomplete"
     case .outputAbandoned(let path):
       return "exiting while '\(path)' stalls, so that output is incomplete"
     case .outputUndeliverable(let task, let queue, let reason, let isUnroutable):

@@ -165,7 +165,8 @@ extension Work {
         .flag(
           "drain", aliases: ["burst"], common: true,
           summary: "Exit once empty, without waiting for retries",
-          details: "To run this worker's retries, too, add --wait-for-retries."
+          details:
+            "If the queue is empty, but this worker leaves a retry, the exit code is 75. To run its retries, too, add --wait-for-retries."
         ) { $0.work.worker.limits.drains = true },
         .flag(
           "wait-for-retries", common: true, summary: "With --drain: also run this worker's retries",
@@ -177,7 +178,7 @@ extension Work {
         ) { $0.work.worker.limits.waitsForRetries = true },
         .flag(
           "fail-on-retry", common: true, summary: "Exit with 1 if a task is left for a later retry",
-          details: "By default, such a task does not change the exit code.",
+          details: "By default, such a task gives 75 if --drain ends on an empty queue, and otherwise 0.",
           needs: ["drain", "count", "idle-timeout", "max-time"]
         ) { $0.work.failsOnRetry = true },
         .value(

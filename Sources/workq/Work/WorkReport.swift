@@ -231,7 +231,7 @@ struct WorkReport {
     }
     switch reason {
     case .signal: console.warning(message)
-    case .tooManyFailures, .unrunnable, .failure:
+    case .tooManyFailures, .readerTimedOut, .unrunnable, .failure:
       // The reason is printed when the worker exits, so this message is needed only if it mentions tasks.
       if runningCount + releasedCount > 0 { console.warning(message) }
     case .limitReached: console.debug(message)
@@ -265,6 +265,8 @@ struct WorkReport {
     case .reconnected(let serverVersion, let address):
       "connected again to \(serverVersion) at \(address.location)"
     case .awaitingHiddenRetries: HiddenRetries.message(waitingFor: HiddenRetries.maxDuration)
+    case .awaitingReader(let queue):
+      "waiting up to \(ReadingLock.timeout.formatted) for another command that reads '\(queue)'"
     case .sideJobRefused(let job, let error):
       "cannot \(Self.description(of: job)): \(error.detail); trying again"
     case .consumerCancelled(let queue):

@@ -44,6 +44,10 @@ import Testing
     #expect(message.contains("work -q photos;") == isOffered, "\(message)")
   }
 
+  @Test func `does not offer the name of a program as a queue for simulated work`() {
+    #expect(!message(["work", "cat"]).contains("simulated work"))
+  }
+
   @Test(arguments: [
     "jobs cat -u bob:SECRET", "env PASSWORD=SECRET cat", "./job --token=SECRET", "cat -u bob:SECRET cat",
   ])

@@ -111,7 +111,7 @@ import WorkQueue
   ])
   func `purge says that a suggested name of another queue is no filter`(typed: String, meant: String) {
     let failure = #expect(throws: Failure.self) { try Invocation.parse(["purge", "mail", typed]) }
-    let hint = "did you mean '\(meant)'? (with that option, the waiting tasks are still removed)"
+    let hint = "did you mean '\(meant)'? (that option does not choose the tasks to remove)"
     #expect(failure?.message == "unknown option '\(typed)'; \(hint)")
   }
 

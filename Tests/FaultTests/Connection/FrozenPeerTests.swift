@@ -115,7 +115,8 @@ import Testing
     let run = try Run.make(command, wire, at: ["never"])[0]
     run.proxy.freeze(0, after: 0, wire.unit)
     let result = try run.start(["--heartbeat", "0"], isPatient: true).end()
-    try #require(result.status <= 1, "\(result.error)")
+    let leavesRetries = command.arguments.last == "exit 1"
+    try #require(leavesRetries ? result.status == 75 : result.status <= 1, "\(result.error)")
     return run.proxy.unitsPassed
   }
 
@@ -203,7 +204,7 @@ import Testing
       let group = Array(points[first...].prefix(groupSize))
       for (run, program) in try start(command, wire, at: group, ["--heartbeat", "5s"], failsOver: true) {
         let result = try program.end()
-        if result.status == 0 { succeeded += 1 }
+        if result.status == 0 || result.error.contains("add --wait-for-retries") { succeeded += 1 }
         #expect(codes.contains(result.status), "\(run.point): \(result.status) \(result.error)")
       }
     }

@@ -9,7 +9,9 @@ import Testing
     let advice = "1 task is scheduled for retry (to make it due now: workq retry mail --now)"
     try #expect(!drain.inTerminal().succeed().output.contains("scheduled for retry"))
     try publish(["task"], to: "mail", at: host.broker)
-    try #expect(!drain.inTerminal().succeed().output.contains(advice))
+    let failing = try drain.inTerminal().run()
+    #expect(failing.status == 75)
+    #expect(!failing.output.contains(advice))
     try #expect(!drain.succeed().error.contains(advice))
     // The search gives up after two seconds, which a busy broker can need.
     try waitUntil("the drain names the retry") {

@@ -128,7 +128,7 @@ import Testing
     let queue = try queue(0)
     try expect(Program.workq("publish", "-q", queue, "fails").run().status, equals: 0)
     let worker = Program.workq("work", "-q", queue, "--drain", "--retry-delay", "200s", "--", "false")
-    try expect(worker.run().status, equals: 0)
+    try expect(worker.run().status, equals: 75)
     try expect(Program.workq("publish", "-q", queue, "--delay", "300s", "later").run().status, equals: 0)
     return (queue, ["--retry-delay", "200s", "--delay", "300s"])
   }

@@ -21,7 +21,8 @@ import Testing
     _ = try worker("mail", ["--drain"], script: "exit 65").at(host.broker).run()
     for delay in ["1h", "2h"] {
       try publish(["retried"], to: "mail", at: host.broker)
-      try worker("mail", ["--drain", "--retry-delay", delay], script: "exit 1").at(host.broker).succeed()
+      let failing = worker("mail", ["--drain", "--retry-delay", delay], script: "exit 1").at(host.broker)
+      try expect(failing.run().status, equals: 75)
     }
     try host.workq("publish", "-q", "mail", "--delay", "7h", "later").succeed()
     try publish((1...9).map { "\($0)" }, to: "mail", at: host.broker)

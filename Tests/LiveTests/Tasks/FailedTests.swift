@@ -65,7 +65,7 @@ import Testing
     let queue = freshQueue()
     try publish(["task"], to: queue)
     let options = ["--drain", "--retry-delay", "1h"]
-    try expect(worker(queue, options, script: "echo no such file >&2; exit 3").run().status, equals: 0)
+    try expect(worker(queue, options, script: "echo no such file >&2; exit 3").run().status, equals: 75)
     let result = try Program.workq("failed", queue).run()
     #expect(result.status == 0)
     #expect(result.output.contains("    1  exit status 3 (retry within 1 h)  "), "\(result.output)")
@@ -124,13 +124,13 @@ import Testing
   /// Lets a task of each queue fail with this format of printf(1) on stderr, and be parked unless `options` say otherwise.
   private func fail(
     in queues: [String], on host: OwnVirtualHost, stderr: String, type: String = "classic",
-    options: String = "--max-attempts 1"
+    options: String = "--max-attempts 1", status: Int = 1
   ) throws {
     for queue in queues {
       try host.sh(
         """
         workq declare \(queue) --type \(type); workq publish -q \(queue) task
-        workq work \(queue) --drain \(options) -- sh -c 'printf "\(stderr)" >&2; exit 1' || [ $? = 1 ]
+        workq work \(queue) --drain \(options) -- sh -c 'printf "\(stderr)" >&2; exit 1' || [ $? = \(status) ]
         """)
     }
   }
@@ -164,7 +164,7 @@ import Testing
     let host = try OwnVirtualHost()
     try fail(in: ["long"], on: host, stderr: #"one\ntwo\n"#)
     try fail(in: ["short"], on: host, stderr: #"\none\n \n"#)
-    try fail(in: ["retried"], on: host, stderr: #"one\ntwo\n"#, options: "--retry-delay 1h")
+    try fail(in: ["retried"], on: host, stderr: #"one\ntwo\n"#, options: "--retry-delay 1h", status: 75)
     for words in ["short", "retried", "long --list", "long --json", "long --quiet", "long | cat"] {
       let screen = try shell(#""$0" failed \#(words)"#, "", at: host.broker).inTerminal().succeed().output
       #expect(screen.contains("exit status 1"), "\(words): \(screen)")

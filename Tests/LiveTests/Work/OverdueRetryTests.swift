@@ -52,11 +52,11 @@ import Testing
     try expect(finish(startWorker(["--drain", "--count", "3"])).status, equals: 0)
   }
 
-  @Test func `the retry does not fail a run that a signal has stopped`() throws {
+  @Test func `a signal, and not the retry, decides the exit code of a run that it has cut short`() throws {
     let worker = try startWorker(["--drain", "--count", "3", "--fail-on-retry"])
     worker.signal(SIGTERM)
     try worker.waitForError("finishing 1 running task")
-    try expect(finish(worker).status, equals: 0)
+    try expect(finish(worker).status, equals: 128 + SIGTERM)
   }
 
   @Test(arguments: ["classic", "quorum"])

@@ -106,6 +106,15 @@ final class StalledFileTests {
     try expect(fileSizes(), equals: ["result\n".count])
   }
 
+  @Test func `a bounded run exits with 73 if a file is cut after a stall, when its task is done`() throws {
+    let worker = try startAndFreeze(["--count", "1", "--grace", "0"], script: "echo result")
+    try worker.wait(for: .done("first"))
+    worker.signal(SIGTERM)
+    try worker.waitForError("1 file of --output-dir is incomplete after a stall")
+    try disk.thaw()
+    try expect(worker.end().status, equals: 73)
+  }
+
   @Test(arguments: [true, false])
   func `--grace and a second signal give up stalled output, and say so`(hasGrace: Bool) throws {
     let worker = try startAndFreeze(hasGrace ? ["--grace", "0"] : [], script: "echo result")

@@ -69,7 +69,7 @@ import Testing
     let result = try work(queue, ["--drain", "--fail-on-retry"], "exit 1").run()
     #expect(result.status == 1)
     #expect(result.error.hasSuffix("workq: tasks failed: 1 scheduled for retry\n"), "\(result.error)")
-    try expect(work(try self.queue(["b"]), ["--drain"], "exit 1").run().status, equals: 0)
+    try expect(work(try self.queue(["b"]), ["--drain"], "exit 1").run().status, equals: 75)
   }
 
   @Test func `waits for scheduled retries when --wait-for-retries is given`() throws {

@@ -121,7 +121,7 @@ import Testing
     let queue = freshQueue()
     try publish(["task"], to: queue)
     let impatient = try worker(queue, ["--drain", "--retry-delay", "1h"], script: "exit 1").run()
-    #expect(impatient.status == 0)
+    #expect(impatient.status == 75)
     #expect(impatient.error.containsWhole("1 scheduled for retry"))
     try Peer.move(from: retryQueue(of: queue, after: .seconds(3600)), to: queue)
     let options = ["--drain", "--retry-delay", "1s", "--idle-timeout", "1m"]

@@ -32,10 +32,13 @@ import Testing
     try expectWaiting(in: queue, equals: 1)
   }
 
-  @Test func `a drain at a terminal exits with 0 after SIGINT from a program`() throws {
+  @Test(arguments: [("--drain", 130), ("--max-time=1h", 0)])
+  func `at a terminal, SIGINT from a program ends only a drain as Ctrl-C does`(option: String, status: Int)
+    throws
+  {
     try publish(["a"], to: queue)
-    let terminal = try start(#"exec "$@""#, options: ["--drain"], script: "kill -INT $PPID")
-    try expect(terminal.end().status, equals: 0)
+    let terminal = try start(#"exec "$@""#, options: [option], script: "kill -INT $PPID")
+    try expect(Int(terminal.end().status), equals: status)
   }
 
   /// Presses Ctrl-C on `workq work | tee` while the tasks run, and lets the commands continue when tee has died.

@@ -11,6 +11,7 @@ import Testing
     let worker: WorkerFixture
     let consumer: FakeConsumer
     let monitor: ExitMonitor<FakeConsumer>
+    let readers = FakeReaderFinder()
     var retries = RetryCalendar()
     var requeueDeadline = Instant.past
 
@@ -23,7 +24,8 @@ import Testing
       consumer = FakeConsumer(worker.queues[0])
       consumer.isSubscribed = true
       monitor = ExitMonitor(
-        consumers: [consumer], limits: worker.environment.options.limits, tasks: worker.tasks,
+        consumers: [consumer], readers: readers, limits: worker.environment.options.limits,
+        tasks: worker.tasks,
         gates: worker.gates, timer: worker.timer)
       evaluate()
     }
@@ -40,7 +42,9 @@ import Testing
       evaluate(after: .milliseconds(250))
       try #require(consumer.isDeclarePending)
       consumer.respond(ready: ready, consumers: consumers)
-      return evaluate()
+      let verdict = evaluate()
+      // The search for readers takes a second pass.
+      return verdict == .keepRunning ? evaluate() : verdict
     }
   }
 
@@ -61,6 +65,57 @@ import Testing
     try scene.count(ready: 0)
     scene.consumer.isSubscribed = false
     try expect(scene.count(ready: 0, consumers: 0), equals: .noTasksLeft)
+  }
+
+  @Test func `a drain waits for a retry that is due, but has not arrived yet`() throws {
+    let scene = Scene { $0.drains = true }
+    scene.retries.add(
+      Message(body: []), of: "q", after: .milliseconds(400), from: scene.worker.timer.turnTime)
+    try scene.count(ready: 0)
+    scene.consumer.isSubscribed = false
+    scene.evaluate()
+    scene.consumer.respond(ready: 0, consumers: 0)
+    #expect(scene.evaluate(after: .milliseconds(200)) == .keepRunning)
+    #expect(scene.monitor.wantsTasks)
+  }
+
+  @Test func `a drain stays subscribed while a reader has the lock, beyond its idle timeout`() throws {
+    let scene = Scene { limits in
+      limits.drains = true
+      limits.idleTimeout = .seconds(5)
+    }
+    scene.readers.finding = .reader
+    try scene.count(ready: 0)
+    #expect(scene.evaluate(after: .seconds(20)) == .keepRunning)
+    #expect(scene.monitor.wantsTasks)
+    scene.readers.finding = .noReader
+    #expect(scene.evaluate() == .keepRunning)
+    #expect(!scene.monitor.wantsTasks)
+  }
+
+  @Test func `a delivery ends the search for readers`() throws {
+    let scene = Scene { $0.drains = true }
+    scene.readers.finding = .reader
+    try scene.count(ready: 0)
+    scene.worker.deliver("no dots")
+    scene.evaluate()
+    #expect(!scene.readers.isSearching)
+  }
+
+  @Test func `a drain ends when a reader has outlasted the search`() throws {
+    let scene = Scene { $0.drains = true }
+    scene.readers.finding = .timedOut(queue: "q")
+    try expect(scene.count(ready: 0), equals: .readerTimedOut(queue: "q"))
+  }
+
+  @Test func `a drain looks for readers again after its second count has found a task`() throws {
+    let scene = Scene { $0.drains = true }
+    try scene.count(ready: 0)
+    scene.consumer.isSubscribed = false
+    try scene.count(ready: 1)
+    scene.consumer.isSubscribed = true
+    try scene.count(ready: 0)
+    #expect(scene.readers.searchCount == 2)
   }
 
   @Test func `a drain subscribes again when the second count finds a task`() throws {

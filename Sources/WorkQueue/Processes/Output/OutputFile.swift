@@ -15,8 +15,10 @@ final class OutputFile {
   /// The descriptor in the table of `thread`.
   private let descriptor: Int32
   private let thread: FileThread
-  /// Receives the first write error; nil after that.
-  private var reportWriteError: ErrorHandler?
+  /// Receives `writeError` when it occurs.
+  private let reportWriteError: ErrorHandler
+  /// The first error by which the file has lost output.
+  private(set) var writeError: SystemError?
   /// The bytes that wait until the thread has written the earlier ones.
   private var buffer: [UInt8] = []
   /// The number of bytes in `buffer` and in the thread's jobs.
@@ -35,6 +37,8 @@ final class OutputFile {
   }
 
   var hasUnwrittenOutput: Bool { unwrittenCount > 0 }
+  /// Whether the file lacks output, for now or for good.
+  var isIncomplete: Bool { hasUnwrittenOutput || writeError != nil }
   /// Whether the caller should append nothing for now.
   var isFull: Bool { unwrittenCount >= Self.maxUnwrittenCount }
   /// Whether output waits for a stall now, which blocks a command that writes much, or uses the same file system.
@@ -59,7 +63,7 @@ final class OutputFile {
       Glibc.close(descriptor) == 0 ? nil : SystemError(code: errno)
     } completion: { [self] error in
       isClosed = true
-      if let error { reportWriteError.take()?(path, error) }
+      if let error { record(error) }
     }
   }
 
@@ -83,9 +87,15 @@ final class OutputFile {
       if let fullSince, thread.lastStallEndTime >= startTime { blockedDuration += .now - fullSince }
       unwrittenCount -= bytes.count
       fullSince = isFull ? .now : nil
-      if let error { reportWriteError.take()?(path, error) }
+      if let error { record(error) }
       writeBuffer()
     }
+  }
+
+  private func record(_ error: SystemError) {
+    guard writeError == nil else { return }
+    writeError = error
+    reportWriteError(path, error)
   }
 
   private static func write(_ bytes: [UInt8], to descriptor: Int32) -> SystemError? {

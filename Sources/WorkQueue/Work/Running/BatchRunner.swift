@@ -89,10 +89,14 @@ final class BatchRunner: CommandRunner {
     let duration = process.duration
     let usage = process.child.usage
     let output = pool.collectOutput(of: process)
+    let fileError: SystemError? = process.child.output.file?.writeError
     let tasksWithoutLine = process.takeAll()
     unassigned.batches.recordFinishedRun(at: environment.timer.currentTime())
     for (task, line) in process.keptResults {
-      log.record(AttemptResult(of: task, runResult: runResult, line: line, duration: duration, usage: usage))
+      log.record(
+        AttemptResult(
+          of: task, runResult: runResult, line: line, duration: duration, usage: usage,
+          outputFileError: fileError))
     }
 
     if pool.isSuccess(runResult), !tasksWithoutLine.isEmpty {
@@ -101,7 +105,7 @@ final class BatchRunner: CommandRunner {
         log.record(
           AttemptResult(
             of: task, runResult: runResult, duration: duration, usage: usage, output: output,
-            batchOutput: batchOutput))
+            batchOutput: batchOutput, outputFileError: fileError))
       }
       return
     }

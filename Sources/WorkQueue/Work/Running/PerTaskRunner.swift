@@ -45,7 +45,8 @@ final class PerTaskRunner: CommandRunner {
       log.record(
         AttemptResult(
           of: task, runResult: process.result, line: line, duration: process.duration,
-          usage: process.child.usage, stderr: process.child.output.stderrExcerpt, output: output))
+          usage: process.child.usage, stderr: process.child.output.stderrExcerpt, output: output,
+          outputFileError: process.child.output.file?.writeError))
     }
   }
 }

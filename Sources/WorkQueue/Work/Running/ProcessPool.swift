@@ -21,6 +21,8 @@ final class ProcessPool {
   private var unusedSlots: [Int]
   /// The number of starts so far, by which tagged output tells batches and resident processes apart.
   private var startCount: Int = 0
+  /// The files of successful commands that a stall has kept open until after their results, unless they are complete now.
+  private var lateFiles: [OutputFile] = []
   private var hasReportedUnreadInput: Bool = false
   private var hasReportedEmptyOutput: Bool = false
 
@@ -50,6 +52,9 @@ final class ProcessPool {
   /// Whether nothing is left to wait for: no process, even in the background, and no output that is not in its file.
   var isEmpty: Bool { supervisor.count == 0 && !mustAwaitFiles }
   var nextDeadline: Instant { min(supervisor.nextDeadline, outputDirectory?.thread.nextDeadline ?? .never) }
+
+  /// The number of files that lack output, although their tasks were not parked for that, because the loss came later.
+  var incompleteFileCountOfDoneTasks: Int { lateFiles.count(where: \.isIncomplete) }
 
   /// Whether the worker must stay for its files; only `--grace` or a second signal gives up stalled output.
   private var mustAwaitFiles: Bool {
@@ -215,6 +220,10 @@ final class ProcessPool {
     let finished = supervisor.drainAndTakeFinished(at: now)
     for process in finished {
       if let slot = process.child.slot, !process.isAbandoned { unusedSlots.append(slot) }
+      if let file = process.child.output.file, !file.isClosed, file.writeError == nil, hasSucceeded(process) {
+        lateFiles.removeAll { $0.isClosed && !$0.isIncomplete }
+        lateFiles.append(file)
+      }
       // A failed command is reported anyway, and its task does not count as done.
       guard process.wasKilled, process.sparesBackgroundProcesses, hasSucceeded(process)
       else { continue }

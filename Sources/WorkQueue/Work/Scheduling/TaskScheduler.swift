@@ -43,6 +43,8 @@ final class TaskScheduler {
   private var begunCount: Int = 0
   /// The number of these attempts that do not count for `--count`, because their tasks were requeued without a result.
   private var abortedCount: Int = 0
+  /// The value of `abortedCount` when a limit began the shutdown; nil if no limit has done that.
+  private var abortedCountAtLimit: Int?
   /// Whether a task has timed out in a stall when a limit was reached, so that this run cannot try the task again.
   private var hasStalledTaskAtLimit: Bool = false
 
@@ -417,8 +419,12 @@ final class TaskScheduler {
 
   // MARK: Stopping
 
+  /// Whether a limit has begun the shutdown, and no attempt has been aborted since, as by `--grace`.
+  var hasCompletedRunToLimit: Bool { abortedCountAtLimit.map { $0 == abortedCount } ?? false }
+
   /// Requeues the tasks that have not started, and reports the shutdown; running tasks may finish.
   func beginShutdown(for reason: StopReason) {
+    if reason == .limitReached { abortedCountAtLimit = abortedCount }
     let unfinishedCount = tasks.prefetchedCount + tasks.runningCount
     // The tasks that a runner has accepted were counted for `--count`, so at a limit they still run.
     runner.stopAccepting(releasingUnstarted: reason != .limitReached)

@@ -19,7 +19,7 @@ internal import SystemSupport
 struct Planner {
   /// The planner's judgement of a finished attempt.
   struct Verdict: Equatable {
-    /// The attempt's result, or a failure if the attempt has succeeded with an output that is too large to publish.
+    /// The attempt's result, or a failure if the attempt has succeeded with an `AttemptResult.outputFault`.
     let runResult: RunResult
     /// What the retry policy alone decides, which says whether the command works.
     let policyDecision: Decision
@@ -92,8 +92,8 @@ struct Planner {
         requestedDelay: result.requestedRetryDelay, isProbe: isProbe)
     }
     var runResult = result.runResult
-    if result.hasOversizedOutput, policyDecision(of: runResult) == .ack {
-      runResult = .invalidTask("its output has more than \(CommandOutput.maxCapturedStdoutSize >> 20) MiB")
+    if let fault = result.outputFault, policyDecision(of: runResult) == .ack {
+      runResult = .invalidTask(fault)
     }
     let byPolicy = policyDecision(of: runResult)
 

@@ -13,7 +13,7 @@ struct RetryCalendar {
   }
 
   /// How long after its time a task is expected, because dead-lettering takes a moment.
-  private static let defaultGracePeriod: Duration = .seconds(1)
+  static let defaultGracePeriod: Duration = .seconds(1)
   /// How long after its time a task is expected by a drain that waits for all its retries.
   static let drainGracePeriod: Duration = .seconds(10)
   private static let minPruneThreshold: Int = 1000
@@ -25,6 +25,7 @@ struct RetryCalendar {
   /// When there are more retries than this, those that are no longer expected are removed.
   private var pruneThreshold: Int = minPruneThreshold
 
+  var isEmpty: Bool { count == 0 }
   private var allDueTimes: some Sequence<Instant> { dueTimesByKey.values.lazy.joined() }
 
   /// Records that the broker has confirmed a copy that returns to a work queue after `delay`.

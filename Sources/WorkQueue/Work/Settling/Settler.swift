@@ -27,6 +27,7 @@ final class Settler {
   let completions: CompletionOutbox
   /// The retries that this worker has scheduled, and that have not come back to it.
   private(set) var retryCalendar: RetryCalendar = RetryCalendar()
+  private(set) var brokerRetries: BrokerRetries = BrokerRetries()
   private var recentRequeues: RecentRequeues = RecentRequeues()
   private let retainer: ResultRetainer
   private var parkingReporter: ParkingReporter
@@ -109,13 +110,17 @@ final class Settler {
   }
 
   /// Records that an attempt begins, so that the task no longer counts as a scheduled retry.
-  func recordAttempt(of task: HeldTask) { retryCalendar.remove(task.message, of: task.queue.name) }
+  func recordAttempt(of task: HeldTask) {
+    retryCalendar.remove(task.message, of: task.queue.name)
+    brokerRetries.remove(task)
+  }
 
-  /// Lets a drain wait for its retries that the broker may hold after an outage; see `HiddenRetries`.
+  /// Lets a drain count its retries that the broker may hold after an outage as still to come; see `HiddenRetries`.
   func expectHiddenRetries(dueSince lastContact: Instant) {
-    guard environment.options.limits.waitsForRetries else { return }
+    let limits: RunLimits = environment.options.limits
+    guard limits.drains else { return }
     let count = retryCalendar.postponeRetries(dueSince: lastContact, now: environment.timer.currentTime())
-    if count > 0 { environment.report(.awaitingHiddenRetries(count: count)) }
+    if count > 0, limits.waitsForRetries { environment.report(.awaitingHiddenRetries(count: count)) }
   }
 
   /// Decides about a finished attempt, reports it, and begins the plan that follows.
@@ -191,6 +196,9 @@ final class Settler {
       // An orphaned task is requeued by the broker, and another worker may be running it by now.
       let messageID = ackState == .orphaned || task.mayRunElsewhere ? nil : task.messageID
       recentRequeues.record(messageID: messageID, at: environment.timer.currentTime())
+    }
+    if counter == .retried, disposition == .rejectRequeue, environment.options.limits.drains {
+      brokerRetries.add(task)
     }
     if disposition == .nackRequeue, task.wasReplacementRefused, limitGuard.isEndangeredByNack(task) {
       environment.report(.requeuedNearDeliveryLimit(queue: task.queue.name))

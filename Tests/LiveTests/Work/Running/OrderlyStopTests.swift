@@ -101,7 +101,7 @@ import Testing
       """
     let (worker, daemon, _) = try stopTraining(by: .grace, ["--kill-after", "1h"], script: script)
     defer { kill(daemon, SIGKILL) }
-    try expect(worker.end().status, equals: 0)
+    try expect(worker.end().status, equals: 128 + SIGTERM)
   }
 
   // MARK: Signals from outside

@@ -109,7 +109,7 @@ import Testing
   }
 
   @Test(.enabled(if: SmallDisk.isPossible, "it needs a file system of its own"))
-  func `on a disk that fills up, the running task is done with a warning, and the next does not start`()
+  func `on a disk that fills up, the running task is parked, and the next does not start`()
     throws
   {
     let disk = try SmallDisk()
@@ -121,10 +121,33 @@ import Testing
     worker.signal(SIGTERM)
     let result = try worker.end()
     #expect(
-      result.error.ranges(of: "No space left on device; the command continues").count == 1, "\(result.error)")
-    #expect(result.outputLines.count { $0.contains(#""event":"done""#) } == 1)
+      result.error.ranges(of: "No space left on device, so that output is incomplete").count == 1,
+      "\(result.error)")
+    #expect(result.outputLines.count { $0.contains(#""event":"failed""#) } == 1)
+    try expectWaiting(in: "\(queue).failed", equals: 1)
     #expect(result.outputLines.count { $0.contains(#""event":"output_failed""#) } == 1)
     try expectWaiting(in: queue, equals: 1)
+  }
+
+  @Test(
+    .enabled(if: SmallDisk.isPossible, "it needs a file system of its own"),
+    arguments: [([], "true"), (["--batch", "2"], "true"), (["--batch", "2"], "echo 0 >&3; echo 0 >&3")],
+    ["classic", "quorum"])
+  func `a success whose file is cut is parked with that reason, and does not run again`(
+    mode: (options: [String], ending: String), type: String
+  ) throws {
+    let disk = try SmallDisk()
+    let tasks = mode.options.isEmpty ? ["a"] : ["a", "b"]
+    try Program.workq("declare", queue, "--type", type).succeed()
+    try publish(tasks, to: queue)
+    let options = ["--count", "\(tasks.count)", "--output-dir", disk.path] + mode.options
+    let result = try worker(queue, options, script: "head -c 5000000 /dev/zero; \(mode.ending)").run()
+    #expect(result.status == 1, "\(result.error)")
+    try expectEmpty(queue)
+    try expectWaiting(in: "\(queue).failed", equals: tasks.count)
+    let parked = try #require(try SeenMessage.take(from: "\(queue).failed"))
+    #expect(
+      parked.headers["x-workq-reason"] as? String == "its output file is incomplete: No space left on device")
   }
 
   @Test(arguments: [

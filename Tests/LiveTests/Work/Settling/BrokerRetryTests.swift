@@ -34,6 +34,24 @@ import Testing
   }
 
   @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
+  func `a drain exits with 75 if it leaves a retry to the broker, and with 0 if it has run the retry`() throws
+  {
+    let options = ["--retry-by", "broker", "--drain", "--quiet"]
+    let script = "[ $WORKQ_ATTEMPT = 2 ]"
+    let delaying = freshQueue()
+    try Program.workq("declare", delaying, "--type", "quorum", "--retry-delay", "1h").succeed()
+    try publish(["task"], to: delaying)
+    let result = try worker(delaying, options, script: script).run()
+    #expect(result.status == 75)
+    #expect(result.error == "workq: 1 task failed, and is left to the broker for a retry\n")
+
+    let undelaying = freshQueue()
+    try publish(["task"], to: undelaying)
+    try worker(undelaying, options, script: script).succeed()
+    try expectEmpty(undelaying)
+  }
+
+  @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
   func `a delivery count that came with the task uses no attempt`() throws {
     let queue = try queue()
     try SeenMessage.put("moved", #"{"headers": {"x-delivery-count": 9}}"#, to: queue)
