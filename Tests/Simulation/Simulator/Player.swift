@@ -40,6 +40,8 @@ final class Player {
     var firstSignalTime = Time.never
     /// The state of the queue that the program browses or moves tasks from, at the program's start.
     var source: SourceQueue?
+    /// The exit codes that the broker's state at a worker's exit allows, unless tasks have failed for good.
+    var exitCodesWithoutFailures: Set<Int32> = [ExitCode.ok]
 
     init(_ program: Program, input: Story.Tasks?) {
       self.program = program
@@ -297,6 +299,7 @@ final class Player {
         + "This timeout value can be configured"
       channels.first?.close(BrokerError(.preconditionFailed, text))
     case .borrow(let count, let name, let time): broker.queues[name]?.borrow(count, for: time)
+    case .read(let count, let name, let time): broker.queues[name]?.read(count, for: time)
     case .refuseCommands(let count, let name):
       if let run = running(name) { program_refuse_commands(run.program.pointer, Int32(count)) }
     }

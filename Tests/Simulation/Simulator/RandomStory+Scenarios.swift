@@ -233,6 +233,7 @@ extension RandomStory {
     if secondQueueOptions.first == "--then" {
       addAwaitedWorker("next", near: start, queueOptions: ["-q", "r"])
     }
+    if random.roll(0.3) { addReaders(near: start) }
     for number in 0..<random.pick([1, 2, 3]) {
       var time = start + nextDuration(0.001, 30)
       if random.roll(0.25) {
@@ -240,6 +241,19 @@ extension RandomStory {
         if random.roll(0.7) { time = time + nextDuration(0.001, 2) } else { time = start }
       }
       addQueueWaiter("wait\(number)", at: time)
+    }
+  }
+
+  /// Adds readers that hold tasks shortly after these have arrived at `start`, some for longer than a drain waits.
+  private mutating func addReaders(near start: Time) {
+    for number in 0..<random.pick([1, 1, 3]) {
+      let time = start + nextDuration(0.001, 5)
+      let queue = random.pick(queues)
+      if random.roll(0.3) {
+        addProgram("reader\(number)", at: time, arguments: ["peek", queue, "-c", "all"])
+      } else {
+        add(time, .read(random.pick([1, 30]), queue: queue, nextDuration(0.1, 60)))
+      }
     }
   }
 
@@ -320,6 +334,7 @@ extension RandomStory {
     behaviour.time = .seconds(0.01)...(.seconds(random.pick([0.1, 10, 60])))
     let start = nextEventTime()
     add(start, .tasks(.init(first: 0, last: random.pick([3, 10, 30]), behaviour: behaviour), queue: "q"))
+    if random.roll(0.3) { addReaders(near: start) }
     // A worker with `--drain` would exit if it started before the tasks are there.
     let workerStart = worker.contains("--drain") ? start + .seconds(0.1) : .zero
     if !simulatesWork { worker += ["--", "true"] }

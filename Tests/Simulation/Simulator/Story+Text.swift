@@ -115,6 +115,7 @@ extension Story.Action {
     case .forgetConsumers(let queue): "forget the consumers of \(queue)"
     case .closeChannel(let program): "close a channel of \(program)"
     case .borrow(let count, let queue, let time): "take \(count) from \(queue) for \(time.text)"
+    case .read(let count, let queue, let time): "read \(count) from \(queue) for \(time.text)"
     case .refuseCommands(let count, let program): "refuse \(count) commands of \(program)"
     }
   }
@@ -175,10 +176,12 @@ extension Story.Action {
       self = .closeChannel(String(match.1))
     } else if let match = text.wholeMatch(of: #/(delete|move) (\S+)/#) {
       self = match.1 == "delete" ? .deleteQueue(String(match.2)) : .moveQueue(String(match.2))
-    } else if let match = text.wholeMatch(of: #/take (\d+) from (\S+) for (\S+)/#), let count = Int(match.1),
-      let time = Time(match.3)
+    } else if let match = text.wholeMatch(of: #/(take|read) (\d+) from (\S+) for (\S+)/#),
+      let count = Int(match.2),
+      let time = Time(match.4)
     {
-      self = .borrow(count, queue: String(match.2), time)
+      let queue = String(match.3)
+      self = match.1 == "take" ? .borrow(count, queue: queue, time) : .read(count, queue: queue, time)
     } else if let match = text.wholeMatch(of: #/refuse (\d+) commands of (\S+)/#), let count = Int(match.1) {
       self = .refuseCommands(count, program: String(match.2))
     } else if let match = text.wholeMatch(of: #/forget the consumers of (\S+)/#) {

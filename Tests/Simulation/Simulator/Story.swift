@@ -65,6 +65,8 @@ struct Story: Equatable {
     case closeChannel(String)
     /// Lets another client hold a number of a queue's tasks for a while.
     case borrow(Int, queue: String, Time)
+    /// Lets a slow reader hold a number of a queue's tasks for a while, with the readers' lock.
+    case read(Int, queue: String, Time)
     /// Makes a program fail to start that many of its next commands.
     case refuseCommands(Int, program: String)
 
@@ -72,7 +74,7 @@ struct Story: Equatable {
     var isFault: Bool {
       switch self {
       case .queue, .run, .tasks, .signal, .areDone, .haveStarted, .hasMessages, .hasSaid, .holdsUnpublishable,
-        .hasExited:
+        .hasExited, .read:
         false
       default: true
       }
@@ -85,7 +87,7 @@ struct Story: Equatable {
       switch self {
       case .cutConnections(_, let time), .silence(_, let time), .restart(let time), .alarm(let time),
         .limitMessageSize(_, let time), .stopQueue(_, let time), .muteQueue(_, let time),
-        .breakQueue(_, let time), .borrow(_, _, let time):
+        .breakQueue(_, let time), .borrow(_, _, let time), .read(_, _, let time):
         time
       default: .zero
       }

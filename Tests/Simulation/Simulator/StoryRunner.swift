@@ -24,12 +24,13 @@ struct StoryRunner {
       throw StoryError("cannot simulate '\(program)': \(String(cString: strerror(errno)))")
     }
     self.machine = machine
+    // This worker must succeed, because any other exit code ends the process from which all programs are forked.
     let story = try Story(
       text: """
         RabbitMQ 4.0.5
         0 queue q quorum
         0 tasks 0-3 for q: 0.1 fails=1
-        0 run worker: workq work -q q --drain -- true
+        0 run worker: workq work -q q --drain --wait-for-retries -- true
         """)
     machine_warm_up(machine)
     let violations = play(story).world.violations

@@ -24,7 +24,7 @@ RabbitMQ 4.0.5
 300 run stopped: workq work -q q --drain -- true
 310 signal TERM to stopped
 320 stopped has not said staying
-320 stopped has ended with 0
+320 stopped has ended with 143
 400 run idle: workq work -q q --idle-timeout 5s -- true
 600 idle has said staying
 600 signal TERM to idle
@@ -32,7 +32,7 @@ RabbitMQ 4.0.5
 700 run counted: workq work -q q --count 1 -- true
 900 counted has said staying
 900 signal TERM to counted
-910 counted has ended with 0
+910 counted has ended with 143
 1000 run staying: workq work -q q --drain -- true
 1200 run next: workq work -q q --drain -- true
 1210 next has ended with 0

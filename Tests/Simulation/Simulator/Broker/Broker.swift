@@ -142,6 +142,9 @@ final class Broker {
       guard !isPassive, queue.arguments != arguments else { return nil }
       return BrokerError(.preconditionFailed, inequivalenceText(of: queue, arguments: arguments))
     }
+    if queues.values.contains(where: { $0.readingEndTime >= world.now && $0.isReadersLock(name) }) {
+      return .locked(queue: name)
+    }
     guard !isBeingDeleted(name) else { return nil }
     guard !isPassive else { return .notFound(queue: name) }
     if arguments["x-max-age"] == "none" {

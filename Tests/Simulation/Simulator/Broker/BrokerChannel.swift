@@ -216,9 +216,11 @@ final class BrokerChannel: CustomStringConvertible {
   private func handleDelete(_ reader: inout WireReader) {
     reader.skipReserved()
     let name = reader.shortString()
-    let isOnlyIfEmpty = reader.flags()[1]
+    let flags = reader.flags()
+    let isOnlyIfEmpty = flags[1]
+    let isNoWait = flags[2]
     guard let queue = broker.queues[name] else {
-      send(.deleteOk) { $0.number(UInt32(0)) }
+      if !isNoWait { send(.deleteOk) { $0.number(UInt32(0)) } }
       return
     }
     if queue.isLocked(against: connection) {
@@ -228,7 +230,7 @@ final class BrokerChannel: CustomStringConvertible {
     } else {
       let count = queue.ready.count
       broker.delete(queue)
-      send(.deleteOk) { $0.number(UInt32(count)) }
+      if !isNoWait { send(.deleteOk) { $0.number(UInt32(count)) } }
     }
   }
 

@@ -16,6 +16,8 @@ final class QueuedMessage {
   var expiryTime = Time.never
   /// When the message was enqueued, was last requeued, or came to the end of a delay.
   var readyTime = Time.zero
+  /// The last `readyTime` that was not the end of a reading.
+  var waitingSince = Time.zero
   /// The program whose consumer had the message before it was last requeued.
   weak var lastHolder: Program?
   /// The record of the first time that the message was dead-lettered.
@@ -156,6 +158,13 @@ final class UnackedDelivery {
 
   /// The program whose consumer has the delivery.
   var program: Program? { consumer?.channel.connection.program }
+
+  /// Whether the reader of a `read` event has the delivery.
+  var isHeldBySlowReader = false
+  /// Whether the holder has the readers' lock, and only looks at the task.
+  var isHeldByReader: Bool {
+    isHeldBySlowReader || program?.subcommand == "peek" || program?.subcommand == "failed"
+  }
 
   /// Whether the broker has refused a copy of this task from the worker that has the delivery.
   var isUnpublishable: Bool {

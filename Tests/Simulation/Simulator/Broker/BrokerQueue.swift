@@ -1,3 +1,5 @@
+import SystemSupport
+
 /// A classic queue, quorum queue or stream of the model, with its ready messages, deliveries and consumers.
 final class BrokerQueue {
   /// Why a delivery goes back to its queue.
@@ -23,7 +25,7 @@ final class BrokerQueue {
   /// The number of messages at the front of `ready` that a quorum queue has requeued.
   private var requeuedCount = 0
   /// The rejected messages that wait for a delayed retry by the broker.
-  private var delayed: [QueuedMessage] = []
+  private(set) var delayed: [QueuedMessage] = []
   /// The unacked deliveries by the sequence numbers of their messages.
   private(set) var unacked: [Int: UnackedDelivery] = [:]
   private(set) var consumers: [BrokerConsumer] = []
@@ -38,6 +40,8 @@ final class BrokerQueue {
   var unresponsiveUntil = Time.zero
   /// The time until which `basic.consume` on this queue makes the broker close the connection.
   var brokenUntil = Time.zero
+  /// Until when the reader of the last `read` event has the readers' lock.
+  private(set) var readingEndTime = Time.zero
   private(set) var isDeleted = false
   /// When the broker last cancelled the queue's consumers.
   private(set) var lastCancelTime: Time?
@@ -128,6 +132,7 @@ final class BrokerQueue {
   func add(_ message: QueuedMessage) {
     message.sequenceNumber = addedCount
     message.readyTime = broker.world.now
+    message.waitingSince = broker.world.now
     addedCount += 1
     useCount += 1
     message.task?.recordArrival(in: name)
@@ -341,6 +346,7 @@ final class BrokerQueue {
     guard !isDeleted else { return }
     message.isRedelivered = true
     message.readyTime = broker.world.now
+    if !delivery.isHeldByReader { message.waitingSince = broker.world.now }
     message.lastHolder = delivery.program
     // From RabbitMQ 4.3 on, a nack does not count as a failed delivery.
     if cause != .nack || broker.version < Broker.Version(4, 3) { message.deliveryCount += 1 }
@@ -377,6 +383,7 @@ final class BrokerQueue {
     delayed.remove(at: index)
     // The message arrives only now, like a task that returns from a retry queue.
     message.readyTime = broker.world.now
+    message.waitingSince = broker.world.now
     message.lastHolder = nil
     ready.insert(message, at: requeuedCount)
     requeuedCount += 1
@@ -386,22 +393,38 @@ final class BrokerQueue {
   // MARK: Faults
 
   /// Lets another client hold the first `count` ready messages, and disconnect after `duration` without settling them.
-  func borrow(_ count: Int, for duration: Time) {
+  func borrow(_ count: Int, for duration: Time, isReader: Bool = false) {
     useCount += 1
     let taken = ready.prefix(count).map { UnackedDelivery($0, from: self, to: nil, tag: 0) }
     for delivery in taken {
       delivery.message.acquiredCount += 1
+      delivery.isHeldBySlowReader = isReader
       unacked[delivery.message.sequenceNumber] = delivery
     }
     ready.removeFirst(taken.count)
     requeuedCount = max(0, requeuedCount - taken.count)
     broker.world.schedule(after: duration) { [self] in
       for delivery in taken where holds(delivery) {
-        delivery.message.task?.returnTime = broker.world.now
+        if !isReader { delivery.message.task?.returnTime = broker.world.now }
         requeue(delivery, cause: .channelClosed)
       }
       deliver()
     }
+  }
+
+  /// Returns whether a name is that of the queue's readers' lock.
+  func isReadersLock(_ lockName: String) -> Bool {
+    lockName.hasSuffix(".once.read.\(Array(name.utf8).digestOrExit()).lock")
+  }
+
+  /// Lets a slow reader borrow messages as soon as no other client has the readers' lock.
+  func read(_ count: Int, for duration: Time) {
+    guard readingEndTime < broker.world.now, !broker.queues.keys.contains(where: isReadersLock) else {
+      broker.world.schedule(after: .seconds(0.02)) { [self] in read(count, for: duration) }
+      return
+    }
+    readingEndTime = broker.world.now + duration
+    borrow(count, for: duration, isReader: true)
   }
 
   /// Sends `basic.cancel` to all consumers, whose deliveries stay unacked.

@@ -6,7 +6,7 @@
 /// 4. Each program exits with its documented exit code.
 /// 5. The summary in a worker's last line has the right figures.
 ///
-/// The extensions in the other files whose names end with `Checks` have the rules for a worker's options, for
+/// The extensions in the other files whose names end with `Checks` have the rules for a worker's options and exit, for
 /// publishers, for callers, for waits, for claims, and for the subcommands that browse or move tasks.
 final class Checks {
   /// Tasks that are available while no task runs are reported after this many minutes.
@@ -233,7 +233,9 @@ final class Checks {
   private func checkWorker(_ run: Player.ProgramRun) {
     let program = run.program
     if let signal = program.fatalSignal {
-      if !program.wasKilled, run.signalCount < 2, !wasSignalledWhileClosing(run) {
+      // `ExitChecks` has the rules for a worker that exits with 0 instead.
+      let isCutShort = run.signalCount > 0 && program.has("--drain", "--count")
+      if !program.wasKilled, !isCutShort, run.signalCount < 2, !wasSignalledWhileClosing(run) {
         world.reportViolation("\(program.name) has died of signal \(signal)")
       }
       return
@@ -259,7 +261,7 @@ final class Checks {
     guard player.hasFaults || program.has("--max-time") else {
       let hasFailedTasks = summary.map { $0.parkedCount + $0.droppedCount > 0 } ?? false
       let mustFail = (run.isBounded && hasFailedTasks) || hasReachedMaxFailures(program)
-      return [mustFail ? ExitCode.tasksFailed : ExitCode.ok]
+      return mustFail ? [ExitCode.tasksFailed] : run.exitCodesWithoutFailures
     }
     var allowed = ExitCode.allowedWithFaults
     if run.isBounded || program.has("--max-failures") { allowed.insert(ExitCode.tasksFailed) }

@@ -4,7 +4,7 @@ extension Checks {
   private static let maxTimeAfterGrace = Time.seconds(12)
 
   /// Whether the story runs `cancel`, which can stop a task, or park it although it has attempts left.
-  private var mayCancel: Bool { player.programs.contains { $0.program.subcommand == "cancel" } }
+  var mayCancel: Bool { player.programs.contains { $0.program.subcommand == "cancel" } }
 
   // MARK: Commands
 
@@ -102,22 +102,11 @@ extension Checks {
     }
     if program.subcommand == "wait" { checkWait(run) }
     if program.awaitsCompletions { checkWaitingPublisher(run) }
-    guard run.isWorker, !player.hasFaults, program.fatalSignal == nil else { return }
+    guard run.isWorker, !player.hasFaults, !program.wasKilled else { return }
+    run.exitCodesWithoutFailures = exitCodesWithoutFailures(of: run)
     checkDrain(run)
     checkCount(run)
     checkGrace(run)
-  }
-
-  /// Checks that a worker has handled as many tasks as `--count` says, or fewer if it had another reason to exit.
-  private func checkCount(_ run: Player.ProgramRun) {
-    let program = run.program
-    guard let limit = program.number(of: "--count"), !program.isBatchOrResident, !program.simulatesWork
-    else { return }
-    let taskCount = player.ledger.runs(of: program).count + program.unrunTaskCount
-    let mayExitEarly = run.signalCount > 0 || mayCancel || run.exitsByItself || program.has("--max-failures")
-    if taskCount > limit || (taskCount < limit && !mayExitEarly) {
-      world.reportViolation("\(program.name) ends after \(taskCount) tasks with a --count of \(limit)")
-    }
   }
 
   private func checkGrace(_ run: Player.ProgramRun) {
@@ -126,28 +115,6 @@ extension Checks {
     if time > grace + Self.maxTimeAfterGrace {
       world.reportViolation(
         "\(run.program.name) ends \(time.text) s after a signal with a --grace of \(grace.text) s")
-    }
-  }
-
-  /// Checks that a worker with `--drain` leaves only tasks that have just arrived or that others have just requeued.
-  ///
-  /// The time counts until the worker has cancelled its consumer, because the rest of its exit may take seconds.
-  private func checkDrain(_ run: Player.ProgramRun) {
-    let program = run.program
-    guard program.has("--drain"), run.signalCount == 0, !program.hasExitedForOutage,
-      !program.has("--count", "--idle-timeout", "--max-time", "--max-failures")
-    else { return }
-    let queues = player.broker.queuesInOrder
-    let missed = queues.filter { program.consumes($0) }.flatMap { queue in
-      let pollTime = program.lastPollTimes[queue.name] ?? world.now
-      return queue.ready.filter { $0.readyTime + .seconds(1) < pollTime || $0.lastHolder === program }
-    }
-    if !missed.isEmpty { world.reportViolation("\(program.name) ends, and \(missed.count) tasks wait") }
-    guard program.has("--wait-for-retries") else { return }
-    let retries = queues.filter { $0.name.contains(".retry.") }.flatMap(\.ready)
-      .count { $0.task?.runs.last?.program === program }
-    if retries > 0 {
-      world.reportViolation("\(program.name) ends, and \(retries) of its tasks wait for a retry")
     }
   }
 

@@ -6,6 +6,8 @@ extension Checks {
   private static let maxTimeAfterFault = Time.seconds(90)
   /// How long `workq wait` waits for the retries that a broker may hold after an outage.
   private static let maxTimeForHiddenRetries = Time.seconds(200)
+  /// The longest pause between two counts while `workq wait` waits for a reader.
+  private static let maxPauseForReader: Time = .seconds(10)
   /// How long `workq wait` waits for a consumer that does not reply.
   private static let maxSilence = Time.seconds(3)
   /// The number of packets, one after the other, that two searches for retry queues may need.
@@ -78,7 +80,10 @@ extension Checks {
     for queue in queues + (program.hasSucceeded ? failedQueues(of: program.operands) : []) {
       remaining += queue.ready.compactMap(\.task).map { ($0, "is ready in \(queue.name)") }
       for delivery in queue.unacked.values {
-        // No count shows what a client that is not a consumer holds.
+        if delivery.isHeldByReader, let task = delivery.message.task {
+          remaining.append((task, "is held by a reader"))
+        }
+        // No count shows what another client holds without the readers' lock, unless it is a consumer.
         guard let holder = delivery.program, holder.isWorker, let task = delivery.message.task else {
           continue
         }
@@ -151,11 +156,12 @@ extension Checks {
     let queues = activeQueues(of: program.operands)
     guard queues.allSatisfy(\.isDrained) else { return nil }
     var times = [program.startTime] + queues.map(\.lastRemovalTime)
+    times += queues.filter { $0.readingEndTime > .zero }.map { $0.readingEndTime + Self.maxPauseForReader }
     times += player.ledger.inOrder.flatMap(\.runs).map(\.endTime)
-    // A new worker, and a program that moves tasks, are consumers that do not reply.
+    // A new worker, and a program that moves or reads tasks, are consumers that do not reply.
     for other in player.programs.map(\.program) {
       if other.isWorker { times.append(other.startTime + Self.controlDelay) }
-      if other.movesTasks { times.append(other.endTime) }
+      if other.movesTasks || other.subcommand == "peek" { times.append(other.endTime) }
     }
     for event in player.story.events where event.action.isFault && event.time <= world.now {
       times.append(event.time + event.action.duration)

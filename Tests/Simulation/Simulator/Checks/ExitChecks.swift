@@ -1,0 +1,74 @@
+/// The rules for the exit code of a worker with `--drain` or `--count`, whose 0 must mean that the work is done.
+extension Checks {
+  /// How long a drain waits for a reader.
+  private static let maxWaitForReader: Time = .seconds(30)
+  /// How long before a drain's last `basic.cancel` a task may have arrived that the drain leaves behind.
+  private static let maxTimeOfLateTask: Time = .seconds(1)
+
+  /// Returns the exit codes of a worker that has no failed tasks; call this at the worker's exit.
+  func exitCodesWithoutFailures(of run: Player.ProgramRun) -> Set<Int32> {
+    let program = run.program
+    guard program.has("--drain") else { return [ExitCode.ok] }
+    if mayHaveGivenUpOnReader(program) { return [ExitCode.ok, ExitCode.temporaryFailure] }
+    guard !program.has("--wait-for-retries") else { return [ExitCode.ok] }
+    let endsOnEmptyQueue = !program.has("--count", "--max-time", "--max-failures")
+    if endsOnEmptyQueue, scheduledRetryCount(of: program) > 0 { return [ExitCode.temporaryFailure] }
+    // A worker does not learn that another worker has run its retry.
+    let hasUnfinishedTask = player.ledger.inOrder.contains { task in
+      task.runs.last { $0.program === program }.map { $0.result != .succeeded && $0.result != .parked }
+        ?? false
+    }
+    return hasUnfinishedTask ? [ExitCode.ok, ExitCode.temporaryFailure] : [ExitCode.ok]
+  }
+
+  /// Returns the number of tasks that wait for a retry after a run in a worker.
+  private func scheduledRetryCount(of program: Program) -> Int {
+    let messages = player.broker.queuesInOrder.flatMap { $0.name.contains(".retry.") ? $0.ready : $0.delayed }
+    return messages.count { $0.task?.runs.last?.program === program }
+  }
+
+  private func mayHaveGivenUpOnReader(_ program: Program) -> Bool {
+    world.now - program.startTime >= Self.maxWaitForReader
+      && player.broker.queuesInOrder.contains {
+        (program.consumes($0) || $0.name.contains(".retry."))
+          && $0.readingEndTime + Self.maxTimeOfLateTask > world.now
+      }
+  }
+
+  /// Checks that a worker has handled as many tasks as `--count` says, or fewer if it had another reason to exit.
+  func checkCount(_ run: Player.ProgramRun) {
+    let program = run.program
+    guard let limit = program.number(of: "--count"), !program.isBatchOrResident, !program.simulatesWork
+    else { return }
+    let taskCount = player.ledger.runs(of: program).count + program.unrunTaskCount
+    let isCutShort = run.signalCount > 0 && !program.hasSucceeded
+    let mayExitEarly = isCutShort || mayCancel || run.exitsByItself || program.has("--max-failures")
+    if taskCount > limit || (taskCount < limit && !mayExitEarly) {
+      world.reportViolation("\(program.name) ends after \(taskCount) tasks with a --count of \(limit)")
+    }
+  }
+
+  /// Checks that a worker with `--drain` leaves only tasks that have just arrived or that others have just requeued.
+  ///
+  /// A task that a reader holds, or has returned, counts as waiting since before that reading. The time counts until the
+  /// worker has cancelled its consumer, because the rest of its exit may take seconds.
+  func checkDrain(_ run: Player.ProgramRun) {
+    let program = run.program
+    let isCutShort = run.signalCount > 0 || mayHaveGivenUpOnReader(program)
+    guard program.has("--drain"), program.hasSucceeded || !isCutShort, !program.hasExitedForOutage,
+      !program.has("--count", "--idle-timeout", "--max-time", "--max-failures")
+    else { return }
+    let missed = player.broker.queuesInOrder.filter { program.consumes($0) }.flatMap { queue in
+      let pollTime = program.lastPollTimes[queue.name] ?? world.now
+      let messages = queue.ready + queue.unacked.values.filter(\.isHeldByReader).map(\.message)
+      return messages.filter {
+        $0.waitingSince + Self.maxTimeOfLateTask < pollTime || $0.lastHolder === program
+      }
+    }
+    if !missed.isEmpty { world.reportViolation("\(program.name) ends, and \(missed.count) tasks wait") }
+    let retryCount = program.has("--wait-for-retries") ? scheduledRetryCount(of: program) : 0
+    if retryCount > 0 {
+      world.reportViolation("\(program.name) ends, and \(retryCount) of its tasks wait for a retry")
+    }
+  }
+}
