@@ -123,7 +123,7 @@ import Testing
     #expect(
       result.error.ranges(of: "No space left on device, so that output is incomplete").count == 1,
       "\(result.error)")
-    #expect(result.outputLines.count { $0.contains(#""event":"failed""#) } == 1)
+    #expect(!result.output.contains(#""event":"done""#), "\(result.output)")
     try expectWaiting(in: "\(queue).failed", equals: 1)
     #expect(result.outputLines.count { $0.contains(#""event":"output_failed""#) } == 1)
     try expectWaiting(in: queue, equals: 1)
