@@ -60,7 +60,7 @@ import Testing
     try host.sh("for queue in mail mailbox; do WORKQ_QUEUE_TYPE=quorum workq publish -q $queue task; done")
     try Self.run(Self.checklist([2, 3]), in: host)
     let retryQueue: String = "mail.retry.3600000ms"
-    try host.sh("workq work mail --drain --retry-delay 1h -- false; workq publish -q mail task")
+    try host.sh("workq work mail --count 1 --retry-delay 1h -- false; workq publish -q mail task")
     for queue in ["mailbox", "mail", retryQueue] {
       for _ in 1...30 { try Peer.borrow(1, from: queue, for: 0, at: host.broker) }
     }
