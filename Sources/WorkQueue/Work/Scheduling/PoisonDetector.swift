@@ -66,10 +66,11 @@ struct PoisonDetector: ~Copyable {
       }
   }
 
-  /// When the next task that must run isolated may start.
-  var nextIsolatedRunTime: Instant {
+  /// Returns when a task that must run isolated may start.
+  func isolatedRunTime(of task: HeldTask) -> Instant {
     guard let lastIsolatedTask, lastIsolatedTask.state == .running else { return .past }
-    return lastIsolatedTask.startTime + Self.isolationDuration
+    let isolationEnd = lastIsolatedTask.startTime + Self.isolationDuration
+    return task.history.recordedStarts > 1 ? isolationEnd : min(isolationEnd, heightenedSuspicionDeadline)
   }
 
   /// Examines the task that is about to start while `runningCount` other tasks are running.

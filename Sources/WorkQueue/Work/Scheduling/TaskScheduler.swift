@@ -268,7 +268,7 @@ final class TaskScheduler {
     // many.
     guard !settler.hasPublishBeforeRun else { return false }
     return !poisonDetector.mustRunIsolated(task)
-      || environment.timer.isDueOrSchedule(poisonDetector.nextIsolatedRunTime)
+      || environment.timer.isDueOrSchedule(poisonDetector.isolatedRunTime(of: task))
   }
 
   /// Plans the run of a task, and has the poison detector record its start if it is suspicious.
