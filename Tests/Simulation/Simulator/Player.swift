@@ -233,9 +233,7 @@ final class Player {
   }
 
   private func send(_ signal: Int32, to run: ProgramRun) {
-    // A worker that waits for the broker at its exit says that one more signal will stop it, even if it has had none.
-    let isClosing = run.program.errorLines.last?.contains("to confirm the last results") == true
-    run.signalCount = max(run.signalCount + 1, isClosing ? 2 : 1)
+    run.signalCount += 1
     run.firstSignalTime = min(run.firstSignalTime, world.now)
     // A second signal makes a worker stop its running tasks, which then run again.
     if run.signalCount > 1 { hasFaults = true }
@@ -254,9 +252,11 @@ final class Player {
     case .tasks(let tasks, let name): publish(tasks, to: name)
     case .areDone(let ids, let maxSuccesses):
       for id in ids { checkDone(task: id, maxSuccesses: maxSuccesses) }
-    case .haveStarted(let ids, let runCount):
+    case .haveStarted(let ids, let runCount, let isUpperBound):
       for id in ids {
-        check(ledger.tasks[id]?.runs.count ?? 0, equals: runCount, as: "the runs of task \(id)")
+        let actualCount = ledger.tasks[id]?.runs.count ?? 0
+        if isUpperBound, actualCount < runCount { continue }
+        check(actualCount, equals: runCount, as: "the runs of task \(id)")
       }
     case .hasMessages(let name, let count):
       let actualCount = broker.queues[name].map { $0.ready.count + $0.unacked.count } ?? 0

@@ -42,8 +42,8 @@ final class Program {
   var lastReplyTimes: [ObjectIdentifier: Time] = [:]
   /// When the program last began to read the list of queues.
   var lastListReadTime: Time?
-  /// Until when a worker may keep other tasks from starting beside a task that it suspects of a crash.
-  var isolationEndTime: Time = .zero
+  /// When the latest latency spike on any of the program's connections ends.
+  var spikeEndTime: Time = .zero
   /// Whether the story has a `silence` event.
   var mayMeetSilence = false
   /// The number of turns since `turnCountStart`, with which `World` detects a busy loop.
@@ -127,8 +127,7 @@ final class Program {
     let machineDeadline = program_late_until(pointer)
     guard machineDeadline != 0 else { return }
     let end = World.time(ofMachine: machineDeadline)
-    // A worker whose suspicion has lapsed may end an isolation early, but sets no deadline for that.
-    guard end > world.now + deadlineSlack, end > isolationEndTime else { return }
+    guard end > world.now + deadlineSlack else { return }
     world.reportViolation(
       "\(name) did what was due only because it was woken by chance, and otherwise at \(end.text) s")
   }

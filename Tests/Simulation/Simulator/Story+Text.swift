@@ -88,8 +88,9 @@ extension Story.Action {
         + (input.map { " < tasks \($0.description): \($0.behaviour.description)" } ?? "")
     case .tasks(let tasks, let queue):
       "\(tasks.areStamped ? "stamped " : "")tasks \(tasks.description) for \(queue): \(tasks.behaviour.description)"
-    case .haveStarted(let tasks, let runCount):
-      "tasks \(tasks.lowerBound)-\(tasks.upperBound) have started \(runCount == 1 ? "once" : "\(runCount) times")"
+    case .haveStarted(let tasks, let runCount, let isUpperBound):
+      "tasks \(tasks.lowerBound)-\(tasks.upperBound) have started \(isUpperBound ? "at most " : "")"
+        + (runCount == 1 ? "once" : "\(runCount) times")
     case .hasMessages(let queue, let count): "queue \(queue) has \(count) tasks"
     case .hasSaid(let program, let text, let isExpected):
       "\(program) has \(isExpected ? "" : "not ")said \(text)"
@@ -147,9 +148,12 @@ extension Story.Action {
       guard var tasks = tasks(match.2, match.3, match.5) else { return nil }
       tasks.areStamped = match.1 != nil
       self = .tasks(tasks, queue: String(match.4))
-    } else if let match = text.wholeMatch(of: #/tasks (\d+)-(\d+) have started (?:once|(\d+) times)/#) {
+    } else if let match = text.wholeMatch(
+      of: #/tasks (\d+)-(\d+) have started (at most )?(?:once|(\d+) times)/#)
+    {
       guard let first = Int(match.1), let last = Int(match.2), first <= last else { return nil }
-      self = .haveStarted(first...last, runCount: match.3.flatMap { Int($0) } ?? 1)
+      self = .haveStarted(
+        first...last, runCount: match.4.flatMap { Int($0) } ?? 1, isUpperBound: match.3 != nil)
     } else if let match = text.wholeMatch(of: #/queue (\S+) has (\d+) tasks/#), let count = Int(match.2) {
       self = .hasMessages(String(match.1), count: count)
     } else if let match = text.wholeMatch(of: #/(\S+) has (not )?said (.*)/#) {

@@ -24,7 +24,7 @@ struct Story: Equatable {
     /// Checks that each of these tasks is in no queue, and has succeeded between one and `maxSuccesses` times.
     case areDone(ClosedRange<Int>, maxSuccesses: Int)
     /// Checks how often each of these tasks has been started so far.
-    case haveStarted(ClosedRange<Int>, runCount: Int)
+    case haveStarted(ClosedRange<Int>, runCount: Int, isUpperBound: Bool)
     /// Checks the number of a queue's ready and unacked messages.
     case hasMessages(String, count: Int)
     /// Checks that the latest program with this name has written a text to stdout or stderr, or has not.

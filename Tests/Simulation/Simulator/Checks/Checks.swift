@@ -18,8 +18,8 @@ final class Checks {
   /// A poison message runs up to 17 times before it is parked, and some more times if RabbitMQ 3.10 has changed the
   /// order of the tasks.
   private static let maxPoisonRuns = 40
-  /// How long a worker isolates a task that it suspects of a crash, plus the rounding of its timer.
-  private static let maxIsolationTime: Time = .seconds(10.002)
+  /// How long a suspect of a crash runs before a worker starts the next suspect beside it.
+  private static let isolationTime: Time = .seconds(10)
 
   let player: Player
   var world: World { player.world }
@@ -32,7 +32,7 @@ final class Checks {
     player.onStart = { [unowned self] in scheduleTimeLimit(forCaller: $0) }
     player.onExit = { [unowned self] in checkExit($0) }
     player.commands.onStart = { [unowned self] in checkCommandStart(by: $0) }
-    player.commands.onTaskStart = { [unowned self] in checkStart(of: $1, by: $0) }
+    player.commands.onTaskStart = { [unowned self] in checkReattachment(of: $1, by: $0) }
     player.commands.onStopSignal = { [unowned self] in checkCommandStop(by: $0, after: $1) }
     player.commands.onWorkDone = { [unowned self] in checkRunTime($1, in: $0) }
   }
@@ -45,11 +45,6 @@ final class Checks {
   }
 
   // MARK: While the story plays
-
-  private func checkStart(of task: TaskRecord, by worker: Program) {
-    if task.hasRecordedStart { worker.isolationEndTime = world.now + Self.maxIsolationTime }
-    checkReattachment(of: task, by: worker)
-  }
 
   /// Checks that a worker reattaches the redelivery of a running task to that run, instead of starting a second run.
   ///
@@ -184,11 +179,22 @@ final class Checks {
       world.reportViolation(
         "task \(task.id) was done \(successes) times, and \(maxSuccesses - 1) repetitions are explained")
     }
+    if task.behaviour.killsWorker { checkCrashes(causedBy: task) }
+  }
+
+  /// Checks that a poison message is parked soon in a story without other faults.
+  ///
+  /// A crash may count against an innocent suspect only if that task has outlasted its isolation in the same worker.
+  private func checkCrashes(causedBy task: TaskRecord) {
     guard !player.story.hasFaultEvents, !player.broker.isSlow else { return }
-    guard task.behaviour.killsWorker else { return }
-    // A crash that has counted against an innocent task has not counted against the poison message.
-    let innocentTasks = player.ledger.inOrder.filter { !$0.behaviour.killsWorker }
-    if task.runs.count > Self.maxPoisonRuns + innocentTasks.reduce(0, { $0 + $1.maxRecordedStarts }) {
+    let innocentRuns = player.ledger.inOrder.filter { !$0.behaviour.killsWorker }.flatMap(\.runs)
+    let clearCrashCount = task.runs.count { crash in
+      !innocentRuns.contains { run in
+        run.program === crash.program && run.isSuspect && run.endTime >= crash.startTime
+          && run.startTime + Self.isolationTime <= crash.endTime
+      }
+    }
+    if clearCrashCount > Self.maxPoisonRuns {
       world.reportViolation("task \(task.id) has killed \(task.runs.count) workers")
     }
   }
@@ -248,12 +254,17 @@ final class Checks {
     if let summary { checkSummary(summary, of: program) }
   }
 
-  /// Returns whether the first signal has met a worker that had ended by itself, but had not yet said that it waits.
+  /// Returns whether the first signal has met a worker that had ended by itself, and only waited for the broker.
+  ///
+  /// The broker does not see the `basic.cancel` of a worker whose network is silent.
   private func wasSignalledWhileClosing(_ run: Player.ProgramRun) -> Bool {
-    guard run.isBounded, let cancelTime = run.program.lastPollTimes.values.max() else { return false }
-    let lastRunEnd = player.ledger.runs(of: run.program).map(\.endTime).max() ?? .zero
-    return max(cancelTime, lastRunEnd) < run.firstSignalTime
-      && run.program.errorLines.contains { $0.contains("to confirm the last results") }
+    let program = run.program
+    let mayEndByItself = run.isBounded || program.has("--max-failures", "--no-reconnect", "--retry-for")
+    let hasCancelled = program.lastPollTimes.values.max().map { $0 < run.firstSignalTime } ?? false
+    let isSilenced = player.broker.connections.contains { $0.program === program && $0.isSilent }
+    let hasRunsEnded = player.ledger.runs(of: program).allSatisfy { $0.endTime < run.firstSignalTime }
+    return mayEndByItself && (hasCancelled || isSilenced) && hasRunsEnded
+      && program.errorLines.contains { $0.contains("to confirm the last results") }
   }
 
   private func allowedExitCodes(of run: Player.ProgramRun, summary: Summary?) -> Set<Int32> {

@@ -4,6 +4,8 @@ extension Checks {
   private static let maxWaitForReader: Time = .seconds(30)
   /// How long before a drain's last `basic.cancel` a task may have arrived that the drain leaves behind.
   private static let maxTimeOfLateTask: Time = .seconds(1)
+  /// How long a drain may take from its last look at a queue to its exit.
+  private static let maxTimeAfterLastPoll: Time = .seconds(3)
 
   /// Returns the exit codes of a worker that has no failed tasks; call this at the worker's exit.
   func exitCodesWithoutFailures(of run: Player.ProgramRun) -> Set<Int32> {
@@ -51,7 +53,7 @@ extension Checks {
   /// Checks that a worker with `--drain` leaves only tasks that have just arrived or that others have just requeued.
   ///
   /// A task that a reader holds, or has returned, counts as waiting since before that reading. The time counts until the
-  /// worker has cancelled its consumer, because the rest of its exit may take seconds.
+  /// worker has cancelled its consumer, and the rest of its exit may take a few seconds.
   func checkDrain(_ run: Player.ProgramRun) {
     let program = run.program
     let isCutShort = run.signalCount > 0 || mayHaveGivenUpOnReader(program)
@@ -60,6 +62,10 @@ extension Checks {
     else { return }
     let missed = player.broker.queuesInOrder.filter { program.consumes($0) }.flatMap { queue in
       let pollTime = program.lastPollTimes[queue.name] ?? world.now
+      if world.now - pollTime > Self.maxTimeAfterLastPoll {
+        world.reportViolation(
+          "\(program.name) ends \((world.now - pollTime).text) s after its last look at \(queue.name)")
+      }
       let messages = queue.ready + queue.unacked.values.filter(\.isHeldByReader).map(\.message)
       return messages.filter {
         $0.waitingSince + Self.maxTimeOfLateTask < pollTime || $0.lastHolder === program

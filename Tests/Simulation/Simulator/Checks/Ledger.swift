@@ -31,7 +31,7 @@ final class Ledger {
   }
 
   func beginRun(of task: TaskRecord, in program: Program) -> TaskRun {
-    let run = TaskRun(in: program, at: world.now)
+    let run = TaskRun(in: program, at: world.now, isSuspect: task.hasRecordedStart)
     task.runs.append(run)
     return run
   }
@@ -53,6 +53,8 @@ final class TaskRun {
   /// The worker that started the command.
   let program: Program
   let startTime: Time
+  /// Whether the task's latest copy had a recorded start when the run began.
+  let isSuspect: Bool
   /// The result, or nil while the task is running.
   fileprivate(set) var result: RunResult?
   fileprivate(set) var endTime = Time.never
@@ -61,9 +63,10 @@ final class TaskRun {
   /// Whether an ack has been attributed to this run.
   var isAcked: Bool = false
 
-  init(in program: Program, at time: Time) {
+  init(in program: Program, at time: Time, isSuspect: Bool) {
     self.program = program
     startTime = time
+    self.isSuspect = isSuspect
   }
 
   /// Whether the run succeeded, and its worker must count that success.
@@ -101,8 +104,6 @@ final class TaskRecord {
   var returnTime: Time?
   /// Whether a worker has suspected the task of a crash, and has recorded a start in a copy.
   private(set) var hasRecordedStart: Bool = false
-  /// The most starts that a copy of the task has recorded.
-  private(set) var maxRecordedStarts: Int = 0
   /// Whether a caller waits for a reply, in which case the task is not retried for longer than the caller waits.
   var isCall = false
   /// Whether the caller has published the task again, after a lost connection.
@@ -164,7 +165,6 @@ final class TaskRecord {
     if worker.has("requeue"), hasRunEnded { lastRetryTime = ledger.world.now }
     let starts = message.properties.headers["x-workq-starts"].flatMap { Int($0) } ?? 0
     hasRecordedStart = starts > 0
-    maxRecordedStarts = max(maxRecordedStarts, starts)
   }
 
   /// Records that a copy has left its queue, and reports a violation if the task is lost with that copy.

@@ -63,7 +63,6 @@ extension Checks {
     checkExitCode(of: program, allowed: allowedExitCodes(ofWait: program), quotesLastError: true)
     guard program.hasSucceeded || program.exitCode == ExitCode.tasksFailed else { return }
     let queues = activeQueues(of: program.operands)
-    guard !queues.contains(where: hasMaskedWorker) else { return }
     let invisibleIDs = queues.flatMap { queue in
       isUnlisted(queue, for: program) ? queue.tasks : invisibleTasks(in: queue, for: program)
     }.map(\.id)
@@ -91,7 +90,7 @@ extension Checks {
         let isDone = task.runs.contains {
           $0.program === holder && $0.startTime >= delivery.deliveryTime && $0.isCertainSuccess
         }
-        if isDone, player.broker.isSlow, !holder.publishesOutput { continue }
+        if isDone, holder.spikeEndTime > delivery.deliveryTime, !holder.publishesOutput { continue }
         remaining.append((task, "is held by \(holder.name)"))
       }
     }
@@ -112,7 +111,8 @@ extension Checks {
     let hasTimedOut = program.time(of: "--timeout").map { world.now - program.startTime >= $0 } ?? false
     // A worker's control queue can be held up by a queue that does not respond, or lost with an internal error.
     let mayBeStuck = player.story.disruptsQueue || player.story.deletesQueue
-    let hasStuckWorker = mayBeStuck && activeQueues(of: program.operands).contains(where: hasSilentConsumer)
+    let hasStuckWorker =
+      mayBeStuck && activeQueues(of: program.operands).contains { !silentWorkers(of: $0).isEmpty }
     if hasTimedOut || hasSilentWorker(during: program) || hasStuckWorker || hasOutage {
       allowed.insert(ExitCode.temporaryFailure)
     }
@@ -236,7 +236,7 @@ extension Checks {
     // AMQP cannot count the tasks that a client holds after `basic.get`, as the manual says.
     let mayBeBorrowed = player.story.borrowsTasks(forAtLeast: Self.minTimeBetweenCounts)
     let hasBlindSpot = activeQueues(of: [program.workQueue]).contains {
-      hasMaskedWorker($0) || !invisibleTasks(in: $0, for: program).isEmpty
+      !invisibleTasks(in: $0, for: program).isEmpty
     }
     let mayBeHidden = mayBeBorrowed || hasBlindSpot || hasStrandedCompletions(for: program)
     if hasWaitedInVain || (line.contains("lost: ") && !mayBeHidden) {
