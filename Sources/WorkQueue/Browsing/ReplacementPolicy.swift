@@ -39,7 +39,7 @@ struct ReplacementPolicy {
       && readyCount * task.message.body.count <= Self.maxSmallQueueByteCount
     let isNearLimit =
       isSecondReading || isAtLimit(task) || history.deliveryCount >= Self.deliveryCountThreshold
-      || history.recordedStarts >= DeliveryHistory.maxRecordedStarts
+      || history.recordedStarts >= RedeliveryPolicy.maxRecordedStarts
     replacesAllRemaining = isQueueSmall || (receivesWholeQueue && isNearLimit)
     return isQueueSmall || isNearLimit
   }

@@ -17,6 +17,13 @@ extension Command {
       case resident(TaskFormat, window: Int, maxTasks: Int?)
       /// A process gets up to `size` tasks, and an incomplete batch starts after `wait`.
       case batch(TaskFormat, size: Int, wait: Duration)
+
+      var tasksPerJob: Int {
+        switch self {
+        case .perTask: 1
+        case .resident(_, let count, _), .batch(_, let count, _): count
+        }
+      }
     }
 
     /// What the placeholders in the arguments can stand for; see `Placeholders`.

@@ -1,23 +1,7 @@
 package import AMQP
 
-/// What a delivery's flag and headers say about earlier deliveries of its task, and whether it may be a poison message.
-///
-/// A quorum queue counts every requeue in `x-delivery-count`: after a crash or a lost connection, and up to RabbitMQ
-/// 4.2 also after an orderly shutdown or `workq peek`. From 4.0 on, the queue drops or dead-letters a task whose count
-/// exceeds 20, unless it has another delivery limit. So the count says little about the task, and must be kept away
-/// from that limit (`DeliveryLimitTests`).
-///
-/// The worker therefore replaces an often requeued task by a copy at the tail of its queue. The copy's count starts at
-/// zero, and its header `x-workq-starts` counts only the runs that were started and never finished. A classic queue
-/// counts nothing, and only sets the redelivered flag.
+/// What a delivery's flag and headers say about earlier deliveries of its task; `RedeliveryPolicy` acts on that.
 package struct DeliveryHistory: Equatable, Sendable {
-  /// From this delivery count on, a task is replaced by a copy before it is run or requeued.
-  package static let suspiciousDeliveryCount: Int = 10
-  /// From this delivery count on, a task is replaced as soon as it is delivered, even if it then waits in the worker.
-  package static let criticalDeliveryCount: Int = 15
-  /// A task with this many recorded starts is parked when it is redelivered.
-  package static let maxRecordedStarts: Int = 5
-
   /// How often the task's queue has counted a requeue of this message.
   ///
   /// The header is ignored in a first delivery, because a dead-lettered message brings along the count of its previous
@@ -49,31 +33,6 @@ package struct DeliveryHistory: Equatable, Sendable {
     isUncountedRedelivery =
       isRedelivered && recordedStarts == 0 && headers?["x-delivery-count"] == nil
       && headers?["x-acquired-count"] == nil
-  }
-
-  /// Whether the task's next start must be recorded in a copy first.
-  package var mayBePoison: Bool {
-    deliveryCount >= Self.suspiciousDeliveryCount || (recordedStarts > 0 && isRedelivered)
-  }
-
-  /// Whether so many runs were started without finishing that the task is parked instead of run.
-  var isPoison: Bool { recordedStarts >= Self.maxRecordedStarts && isRedelivered }
-
-  /// Whether another requeue would bring the task too close to the delivery limit, or would look like a crash.
-  package var mustNotBeRequeued: Bool { deliveryCount >= Self.suspiciousDeliveryCount || recordedStarts > 0 }
-
-  /// Whether the task must be replaced as soon as it is delivered.
-  var isNearDeliveryLimit: Bool { deliveryCount >= Self.criticalDeliveryCount }
-
-  /// Returns whether a task that was not run must be replaced instead of nacked, given the broker's version if that is
-  /// known.
-  ///
-  /// A policy can give a queue any delivery limit, which AMQP does not reveal. Up to RabbitMQ 4.2, where a nack counts,
-  /// a task is therefore nacked only once. From 4.3 on, only rejects and closed channels count.
-  package func mustBeReplaced(on version: BrokerVersion?) -> Bool {
-    guard let version else { return false }
-    let maxDeliveryCount = version.countsEveryRequeue ? 1 : Self.suspiciousDeliveryCount
-    return recordedStarts >= Self.maxRecordedStarts || deliveryCount >= maxDeliveryCount
   }
 }
 

@@ -156,7 +156,7 @@ struct WorkReport {
     case .replaced(_, let starts):
       console.debug(
         "replaced a task with a copy at the queue's end"
-          + (starts > 0 ? " (\(starts) of \(DeliveryHistory.maxRecordedStarts) unfinished starts)" : ""))
+          + (starts > 0 ? " (\(starts) of \(RedeliveryPolicy.maxRecordedStarts) unfinished starts)" : ""))
     case .controlUnavailable(let reason):
       console.debug("ps, cancel and pause do not reach this worker: \(reason)")
     case .creatingQueue(let queue, isAgain: false): console.debug("'\(queue)' does not exist: creating it")

@@ -16,7 +16,6 @@ import Testing
   @Test func `a first delivery has no delivery count, whatever its headers say`() {
     let history = DeliveryHistory(headers: ["x-delivery-count": .int64(19)])
     #expect(history.deliveryCount == 0)
-    #expect(!history.mayBePoison)
     #expect(!history.mustNotBeRequeued)
   }
 
@@ -28,17 +27,6 @@ import Testing
       "x-delivery-count": .int64(deliveryCount), "x-acquired-count": .int64(acquiredCount),
     ]
     #expect(DeliveryHistory(headers: headers, isRedelivered: true).failedDeliveryCount == failures)
-  }
-
-  @Test(
-    arguments: [
-      (nil, nil, false), (0, nil, false), (9, nil, false), (10, nil, true), (nil, 1, false), (0, 1, false),
-      (1, 1, true), (12, 0, true),
-    ] as [(Int64?, Int64?, Bool)])
-  func `a task is suspicious after 10 requeues, or after any requeue with a recorded start`(
-    returns: Int64?, starts: Int64?, isSuspicious: Bool
-  ) {
-    #expect(history(returns: returns, starts: starts).mayBePoison == isSuspicious)
   }
 
   @Test(

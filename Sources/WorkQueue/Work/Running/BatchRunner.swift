@@ -48,9 +48,7 @@ final class BatchRunner: CommandRunner {
       return log.recordWithoutRun(failure, for: task)
     }
     let fitsFormat = format.validationError(for: body) == nil
-    // A task with several recorded starts may be a poison message, and must not take other tasks with it.
-    let mayBePoison = task.history.recordedStarts > 1
-    if fitsFormat, !mayBePoison {
+    if fitsFormat, !task.history.isAlwaysIsolated {
       unassigned.batches.append(task, at: environment.timer.currentTime())
     } else {
       unassigned.batches.insert([task], batchSize: 1, atFront: false)

@@ -73,7 +73,7 @@ package struct CommandPreview {
     return listing
   }
 
-  /// Returns why a task would not reach a process; `Planner.planRun(of:recording:)` has the worker's side of this.
+  /// Returns why a task would not reach a process; `Planner.planRun(of:after:)` has the worker's side of this.
   private func reasonToPark(_ task: WaitingTask) -> RunResult? {
     let history = task.delivery.history
     if history.isPoison { return .workersDied(startCount: history.recordedStarts) }
@@ -87,7 +87,7 @@ package struct CommandPreview {
   private func batchSize(for task: WaitingTask) -> Int? {
     guard case .batch(let format, let size, _) = command.mode else { return nil }
     let fitsFormat = format.validationError(for: task.message.body) == nil
-    return fitsFormat && task.delivery.history.recordedStarts <= 1 ? size : nil
+    return fitsFormat && !task.delivery.history.isAlwaysIsolated ? size : nil
   }
 
   private func step(for tasks: [WaitingTask]) -> Step {

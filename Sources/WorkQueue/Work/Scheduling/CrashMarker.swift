@@ -13,8 +13,6 @@ struct CrashMarker: ~Copyable {
     let expiry: Instant
   }
 
-  /// How long a crash counts after its discovery; by then, other workers have received the crashed worker's tasks.
-  static let crashRelevanceDuration: Duration = .seconds(60)
   private static let cacheTimeToLive: Duration = .seconds(1)
   private static let deadPrefix: String = "dead-"
 
@@ -82,7 +80,7 @@ struct CrashMarker: ~Copyable {
     if name.hasPrefix(Self.deadPrefix), let discoveryTime = UInt64(name.dropFirst(Self.deadPrefix.count)) {
       // The distance counts in both directions, because the wall clock may have been set back.
       let age = Duration.nanoseconds(max(now, discoveryTime) - min(now, discoveryTime))
-      let isRecent = age < Self.crashRelevanceDuration
+      let isRecent = age < RedeliveryPolicy.crashRelevanceDuration
       if !isRecent { try disk.remove(path) }
       return isRecent
     }

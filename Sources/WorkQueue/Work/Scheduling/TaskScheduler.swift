@@ -30,7 +30,7 @@ final class TaskScheduler {
   private let runner: any TaskRunner
   /// The runner if it has processes; nil if the work is simulated.
   let commandRunner: (any CommandRunner)?
-  private var poisonDetector: PoisonDetector
+  private var policy: RedeliveryPolicy
   private var newlineGuard: NewlineGuard
   private var fieldGuard: FieldGuard
   /// The latest start of an attempt that has ended; before the first result, when the worker started.
@@ -67,7 +67,9 @@ final class TaskScheduler {
     runner =
       commandRunner
       ?? SimulatedRunner(concurrency: options.concurrency, timePerDot: options.timePerDot, log: log)
-    poisonDetector = PoisonDetector(options: options, timer: environment.timer)
+    policy = RedeliveryPolicy(
+      jobs: options.concurrency, tasksPerJob: options.command?.mode.tasksPerJob ?? 1,
+      retriesByBroker: options.retryPolicy.retriesByBroker, maxTime: options.limits.maxTime)
     newlineGuard = NewlineGuard(options)
     fieldGuard = FieldGuard(options)
   }
@@ -110,11 +112,10 @@ final class TaskScheduler {
       admit(task)
       return .newTask
     }
-    // The copy has the same digest and the same recorded starts, so it is kept in its turn.
-    if isNearDeliveryLimit(task.history) {
-      task.mayRunElsewhere = true
-      settler.replace(task, recording: task.history.recordedStarts)
-    }
+    // A copy has the same digest and the same recorded starts, so it is kept in its turn.
+    let action = policy.decideStay(of: task.history)
+    if action != .keep { task.mayRunElsewhere = true }
+    settler.carryOut(action, for: task)
     return .redeliveryOfOtherTask
   }
 
@@ -140,40 +141,28 @@ final class TaskScheduler {
     let hasRoom = !environment.hasMultipleQueues || room(prefetchedCount: tasks.prefetchedCount - 1) > 0
     guard gates.gate(of: task.queue).admitsDeliveries else { return settler.release(task) }
     guard hasRoom else {
-      // A release would take back a recorded start. A copy of a poison message that has none left runs ahead of the other
-      // copies, and duplicates them by crashing the worker during their replacement (story `deadly-copy-ahead-of-suspects`).
-      let keepsStarts =
-        poisonDetector.mustRunIsolated(task) && !environment.options.retryPolicy.retriesByBroker
-      guard keepsStarts else { return settler.release(task) }
-      return settler.replace(task, recording: task.history.recordedStarts)
+      let action = policy.decideWithoutRoom(for: task.history, at: environment.timer.currentTime())
+      return settler.carryOut(action, for: task)
     }
-    // A task that has to wait here could reach the delivery limit by a lost connection, so a copy resets its count now.
     var mustWait: Bool {
       tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.isOutputStalled == true
     }
-    if isNearDeliveryLimit(task.history), mustWait {
-      settler.replace(task, recording: task.history.recordedStarts)
-    }
-  }
-
-  /// Returns whether a quorum queue may drop a task after a few more requeues; `--retry-by broker` relies on the count.
-  private func isNearDeliveryLimit(_ history: DeliveryHistory) -> Bool {
-    history.isNearDeliveryLimit && !environment.options.retryPolicy.retriesByBroker
+    let action = policy.decideStay(of: task.history)
+    if action != .keep, mustWait { settler.carryOut(action, for: task) }
   }
 
   /// Handles the redelivery of a task that this worker still holds from a session that has ended.
   ///
   /// The task does not start again. It adopts the new delivery tag, so that its one run settles the redelivery.
   private func reattach(_ redelivery: Delivery, to orphan: HeldTask) {
-    guard orphan.state == .running, isNearDeliveryLimit(redelivery.history) else {
+    let action = policy.decideStay(of: redelivery.history, isRunning: true)
+    guard orphan.state == .running, action != .keep else {
       return settler.reattach(orphan, redelivery: redelivery)
     }
-    // One more lost session during the run could exceed the delivery limit. So the redelivery becomes a task of its own,
-    // only to be replaced by a copy whose count is zero. The orphan keeps running, and adopts the copy when that arrives.
-    // The copy records at least the start that is running, so that a crash of this worker still counts.
+    // The redelivery becomes a task of its own, only to be replaced. The orphan keeps running, and adopts the copy.
     let task = HeldTask(redelivery, from: orphan.queue, at: environment.timer.currentTime())
     tasks.add(task)
-    settler.replace(task, recording: max(1, task.history.recordedStarts))
+    settler.carryOut(action, for: task)
   }
 
   /// Requeues the tasks of a queue that its gate does not let wait in the worker.
@@ -230,9 +219,7 @@ final class TaskScheduler {
 
   /// Starts the prefetched tasks that may start, and begins the shutdown when `--count` is reached.
   ///
-  /// - Parameter hasPendingBarrier: Whether the broker may not yet have read the ack of a task that was replaced by a
-  ///   copy. Possible poison messages do not start meanwhile: if one crashed the worker, the ack could be lost, and
-  ///   both the original and its copy would be in the queue.
+  /// - Parameter hasPendingBarrier: Whether the broker may not yet have read the ack of a replaced task.
   func startTasks(hasPendingBarrier: Bool) {
     while let task = tasks.nextToStart(), mayStart(task) {
       if let refusal = fieldGuard.inspect(task, now: environment.timer.turnTime, report: environment.report) {
@@ -250,11 +237,9 @@ final class TaskScheduler {
         settler.follow(plan, for: task)
         continue
       }
-      let mayBePoison = task.history.recordedStarts > 0
-      if mayBePoison, hasPendingBarrier || !mayStartPossiblePoison(task) { break }
-      // A copy that an alarm blocks is not worth waiting for.
-      var isReplacing: Bool { hasPendingBarrier || (settler.hasPublishBeforeRun && !settler.isBlocked) }
-      if task.history.isRedelivered, poisonDetector.holdBack(whileReplacing: isReplacing) { break }
+      let copies = hasPendingBarrier ? .underway : settler.copies
+      let action = policy.decideHoldBack(of: task.history, copies: copies, at: environment.timer.turnTime)
+      if case .holdBack(let time) = action, !environment.timer.isDueOrSchedule(time) { break }
       run(task, plan: plan)
     }
     runner.dispatch()
@@ -262,25 +247,11 @@ final class TaskScheduler {
     if remainingStarts <= 0, !shutdown.isUnderway { shutdown.begin(.limitReached) }
   }
 
-  /// Returns whether a task with recorded starts may start, although it may crash this worker.
-  private func mayStartPossiblePoison(_ task: HeldTask) -> Bool {
-    // A crash now would leave both the copies and their unacked originals, so that one poison message would become
-    // many.
-    guard !settler.hasPublishBeforeRun else { return false }
-    return !poisonDetector.mustRunIsolated(task)
-      || environment.timer.isDueOrSchedule(poisonDetector.isolatedRunTime(of: task))
-  }
-
-  /// Plans the run of a task, and has the poison detector record its start if it is suspicious.
   private func makePlan(for task: HeldTask) -> Plan {
-    var startsToRecord: Int?
-    if !environment.options.retryPolicy.retriesByBroker {
-      let finding = poisonDetector.screen(task, runningCount: tasks.runningCount)
-      if finding == .mayBePoison {
-        startsToRecord = poisonDetector.recordStart(of: task.history, runningCount: tasks.runningCount)
-      }
-    }
-    return settler.planRun(of: task, recording: startsToRecord)
+    let action = policy.decideStart(
+      of: task.history, runningCount: tasks.runningCount, at: environment.timer.currentTime(),
+      mayHaveCrashed: { task.queue.crashMarker.placeAndCheckForCrash() })
+    return settler.planner.planRun(of: task, after: action)
   }
 
   /// Begins an attempt, and gives the task to the runner unless the plan ends it without a run.
@@ -288,7 +259,7 @@ final class TaskScheduler {
   /// Either way, the attempt counts for `--count` and `--rate`.
   private func run(_ task: HeldTask, plan: Plan) {
     beginAttempt(of: task)
-    poisonDetector.didStart(task)
+    policy.didStart(taskNumber: task.number, with: task.history, at: task.startTime)
     throttle.recordAttempt(taskNumber: task.number)
     if case .endWithoutRun(let runResult) = plan {
       log.recordWithoutRun(runResult, for: task)
@@ -341,6 +312,7 @@ final class TaskScheduler {
 
   private func process(_ result: AttemptResult) {
     let task = result.task
+    policy.didEnd(taskNumber: task.number)
     if OutputRelay.isStdoutBrokenDuringStop, mustRunAgainForOutput(result) { result.recordLostOutput() }
     switch result.runResult {
     case .interrupted, .outputLost:

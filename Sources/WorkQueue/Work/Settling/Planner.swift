@@ -13,7 +13,7 @@ internal import SystemSupport
 ///    and a `TaskCounts.Counter`, under which the task is counted.
 /// 5. `Completion.Status` is what `publish --wait` is told, if the task will not run again.
 ///
-/// A task whose command must not run gets `Plan.endWithoutRun` from `planRun(of:recording:)`. A task that is published
+/// A task whose command must not run gets `Plan.endWithoutRun` from `planRun(of:after:)`. A task that is published
 /// before its run keeps its plan, so a check that depends on the time belongs in `TaskScheduler.startTasks` instead. With
 /// `--reply`, a caller that still waits gets a reply for every task that has ended for good, whatever the reason.
 struct Planner {
@@ -39,17 +39,16 @@ struct Planner {
 
   // MARK: Before a run
 
-  /// Returns the plan for a task that is about to start.
-  ///
-  /// `starts` is given for a possible poison message. That task is first replaced by a copy whose header records this
-  /// number of starts, so that the count survives a crash of the worker.
-  func planRun(of task: HeldTask, recording starts: Int?) -> Plan {
-    if task.history.isPoison { return .endWithoutRun(.workersDied(startCount: task.history.recordedStarts)) }
+  /// Returns the plan for a task that `RedeliveryPolicy` has decided to start, to replace or to park.
+  func planRun(of task: HeldTask, after action: RedeliveryPolicy.Action) -> Plan {
+    if case .park(let starts) = action { return .endWithoutRun(.workersDied(startCount: starts)) }
     let attempt = policy.attempt(of: task.delivery)
     let run: Plan =
       policy.isExhausted(beforeAttempt: attempt)
       ? .endWithoutRun(.attemptsExceeded(attemptCount: attempt - 1)) : .start
-    if let starts { return Self.replace(recording: starts, countingAs: .uncounted, otherwise: run) }
+    if case .replace(let starts) = action {
+      return Self.replace(recording: starts, countingAs: .uncounted, otherwise: run)
+    }
 
     let isRetriedCall =
       outputRouting.servesCallers && task.delivery.attempt > 1 && task.delivery.callTimeout != nil
@@ -59,24 +58,18 @@ struct Planner {
   }
 
   /// Returns the plan that puts a task back into its queue because it was not run, or was interrupted.
-  ///
-  /// Usually that is a nack. The task is replaced by a copy instead if it was acked at its start, or if one more
-  /// requeue could exceed a quorum queue's delivery limit or make the task look like a poison message.
   func planRelease(of task: HeldTask, on brokerVersion: BrokerVersion?) -> Plan {
     let isAcked = task.ackState == .ackedAtStart
-    let isUnacked = task.ackState == .unacked
-    // A kept task stays in its place if possible, because its claimant may have ended before a copy is delivered.
-    let isCopyPreferred = task.state != .kept && task.history.mustBeReplaced(on: brokerVersion)
-    let isRequeueRisky = task.history.mustNotBeRequeued || isCopyPreferred
-    let needsReplacement = isAcked || (isUnacked && isRequeueRisky && !policy.retriesByBroker)
+    // An orphaned task is not counted, because its queue may be gone.
+    guard isAcked || task.ackState == .unacked else { return .settle(.nackRequeue, as: .uncounted) }
+    let action = RedeliveryPolicy.decideRelease(
+      of: task.history, on: brokerVersion, isKept: task.state == .kept, isAcked: isAcked,
+      retriesByBroker: policy.retriesByBroker)
     // A task that has a plan was published before its run, and a failed replacement must not be tried again and again.
-    guard needsReplacement, task.plan == nil else {
-      // An orphaned task is not counted, because its queue may be gone.
-      return .settle(.nackRequeue, as: isAcked || isUnacked ? .released : .uncounted)
+    guard case .replace(let starts) = action, task.plan == nil else {
+      return .settle(.nackRequeue, as: .released)
     }
-    // The last recorded start has not crashed a worker, so it is taken back.
-    return Self.replace(
-      recording: max(0, task.history.recordedStarts - 1), countingAs: .released, otherwise: .start)
+    return Self.replace(recording: starts, countingAs: .released, otherwise: .start)
   }
 
   // MARK: After a run

@@ -56,7 +56,8 @@ final class ResultRetainer {
     case .anonymous:
       task.needsIdentity = true
       // The recorded starts are cleared, because the task has run to its end without crashing this worker.
-      return (task, planner.planRun(of: task, recording: 0))
+      let action = RedeliveryPolicy.decideReplacement(of: task.history, recording: 0)
+      return (task, planner.planRun(of: task, after: action))
     }
   }
 

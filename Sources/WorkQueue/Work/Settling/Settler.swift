@@ -97,16 +97,14 @@ final class Settler {
 
   // MARK: Following plans
 
-  /// Returns the plan for a task that is about to start; `starts` is given for a possible poison message.
-  ///
-  /// This is inlined, because every task passes through it.
-  @inline(__always) func planRun(of task: HeldTask, recording starts: Int?) -> Plan {
-    planner.planRun(of: task, recording: starts)
-  }
-
-  /// Replaces a task that has not started by a copy with this number of recorded starts, unless it is a poison message.
-  func replace(_ task: HeldTask, recording starts: Int) {
-    follow(planRun(of: task, recording: starts), for: task)
+  /// Does what `RedeliveryPolicy` has decided about a task that has just arrived.
+  func carryOut(_ action: RedeliveryPolicy.Action, for task: HeldTask) {
+    switch action {
+    case .keep: break
+    case .release: release(task)
+    case .replace, .park: follow(planner.planRun(of: task, after: action), for: task)
+    case .start, .holdBack, .nack: assertionFailure("\(action) is not decided at a task's arrival")
+    }
   }
 
   /// Records that an attempt begins, so that the task no longer counts as a scheduled retry.
@@ -372,10 +370,11 @@ final class Settler {
 
   // MARK: Publishing
 
-  /// Whether the run of a task waits for a publish.
-  var hasPublishBeforeRun: Bool { publishesBeforeRun.contains(where: \.isAwaited) }
-  /// Whether an alarm blocks the worker's publishes.
-  var isBlocked: Bool { publisher.isBlocked }
+  /// Whether the run of any task waits for a publish.
+  var copies: RedeliveryPolicy.Copies {
+    guard publishesBeforeRun.contains(where: \.isAwaited) else { return .complete }
+    return publisher.isBlocked ? .blockedByAlarm : .underway
+  }
 
   /// Sends the pending publishes, and continues the plans of those that were confirmed, have failed or have timed out.
   func advancePublishes() {

@@ -50,7 +50,8 @@ import Testing
   }
 
   @Test func `a task that may kill its worker is replaced first, and run as it is if that fails`() {
-    let plan = WorkerFixture().settler.planner.planRun(of: makeTask(isRedelivered: true), recording: 1)
+    let plan = WorkerFixture().settler.planner.planRun(
+      of: makeTask(isRedelivered: true), after: .replace(recordedStarts: 1))
     #expect(
       plan
         == .publish(
@@ -170,12 +171,14 @@ import Testing
 
   /// A queue with all copies of one task, and workers that follow its plans.
   private struct Life: ~Copyable {
+    static let newWorker = RedeliveryPolicy(jobs: 1, tasksPerJob: 1, retriesByBroker: false, maxTime: nil)
+
     var random: SeededRandom
     let habit: Habit
     let isQuorum: Bool
     let options: Worker.Options
     let planner: Planner
-    var suspects: PoisonDetector
+    var redeliveries = Life.newWorker
     var copies: [(message: Message, returns: Int)] = [(Message(body: [1]), 0)]
     var runs = 0
     var deaths = 0
@@ -199,7 +202,6 @@ import Testing
       options.retryPolicy = policy
       self.options = options
       planner = Planner(policy: policy, outputRouting: options.outputRouting)
-      suspects = PoisonDetector(options: options, timer: LoopTimer())
       self.random = random
     }
 
@@ -218,16 +220,15 @@ import Testing
       }
       let task = deliver(message, returns > 0)
       defer { task.result = nil }
-      let mayKill = suspects.screen(task, runningCount: 0) == .mayBePoison
-      let starts = mayKill ? suspects.recordStart(of: task.history, runningCount: 0) : nil
-      var plan = planner.planRun(of: task, recording: starts)
+      let action = redeliveries.decideStart(of: task.history, runningCount: 0, at: .now) { true }
+      var plan = planner.planRun(of: task, after: action)
       while true {
         plans.append(plan)
         switch plan {
         case .start:
           runs += 1
           if habit == .kills || isHit(trouble / 10) {
-            suspects = PoisonDetector(options: options, timer: LoopTimer())
+            redeliveries = Self.newWorker
             deaths += 1
             return copies.insert((message, returns + 1), at: 0)
           }
