@@ -63,7 +63,6 @@ package struct RedeliveryPolicy {
   private static let maxWaitForFirstCopies: Duration = .seconds(2)
 
   private let jobs: Int
-  /// The size of a batch or window, or 1.
   private let tasksPerJob: Int
   private let retriesByBroker: Bool
   /// `maxWaitForFirstCopies`, or less if that would use up a short `--max-time`.
@@ -145,8 +144,8 @@ package struct RedeliveryPolicy {
     if history.recordedStarts > 0 {
       guard copies == .complete else { return .holdBack(until: .never) }
       guard let isolatedRun else { return .start }
-      return .holdBack(
-        until: min(isolatedRun.startTime + Self.isolationDuration, isolationDeadline(of: history)))
+      let isolationEnd = isolatedRun.startTime + Self.isolationDuration
+      return .holdBack(until: min(isolationEnd, isolationDeadline(of: history)))
     }
     // A poison message that is no suspect yet could otherwise undo the replacements ahead of it, in each worker anew.
     guard history.isRedelivered, copies == .underway else { return .start }

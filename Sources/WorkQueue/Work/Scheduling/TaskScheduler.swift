@@ -251,7 +251,7 @@ final class TaskScheduler {
     let action = policy.decideStart(
       of: task.history, runningCount: tasks.runningCount, at: environment.timer.currentTime(),
       mayHaveCrashed: { task.queue.crashMarker.placeAndCheckForCrash() })
-    return settler.planner.planRun(of: task, after: action)
+    return settler.planRun(of: task, after: action)
   }
 
   /// Begins an attempt, and gives the task to the runner unless the plan ends it without a run.

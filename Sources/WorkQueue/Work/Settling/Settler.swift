@@ -97,12 +97,16 @@ final class Settler {
 
   // MARK: Following plans
 
+  func planRun(of task: HeldTask, after action: RedeliveryPolicy.Action) -> Plan {
+    planner.planRun(of: task, after: action)
+  }
+
   /// Does what `RedeliveryPolicy` has decided about a task that has just arrived.
   func carryOut(_ action: RedeliveryPolicy.Action, for task: HeldTask) {
     switch action {
     case .keep: break
     case .release: release(task)
-    case .replace, .park: follow(planner.planRun(of: task, after: action), for: task)
+    case .replace, .park: follow(planRun(of: task, after: action), for: task)
     case .start, .holdBack, .nack: assertionFailure("\(action) is not decided at a task's arrival")
     }
   }
