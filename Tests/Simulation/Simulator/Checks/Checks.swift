@@ -20,6 +20,8 @@ final class Checks {
   private static let maxPoisonRuns = 40
   /// How long a suspect of a crash runs before a worker starts the next suspect beside it.
   private static let isolationTime: Time = .seconds(10)
+  /// The number of crashes that can count against one innocent task before that task is parked.
+  private static let maxRecordedStarts: Int = 5
 
   let player: Player
   var world: World { player.world }
@@ -187,14 +189,18 @@ final class Checks {
   /// A crash may count against an innocent suspect only if that task has outlasted its isolation in the same worker.
   private func checkCrashes(causedBy task: TaskRecord) {
     guard !player.story.hasFaultEvents, !player.broker.isSlow else { return }
-    let innocentRuns = player.ledger.inOrder.filter { !$0.behaviour.killsWorker }.flatMap(\.runs)
-    let clearCrashCount = task.runs.count { crash in
-      !innocentRuns.contains { run in
-        run.program === crash.program && run.isSuspect && run.endTime >= crash.startTime
-          && run.startTime + Self.isolationTime <= crash.endTime
-      }
+    // For each crash, these are the ids of such tasks.
+    let bystanders: [[Int]] = task.runs.map { crash in
+      player.ledger.inOrder.filter { other in
+        other.runs.contains { run in
+          run.program === crash.program && run.isSuspect && run.endTime >= crash.startTime
+            && run.startTime + Self.isolationTime <= crash.endTime
+        }
+      }.map(\.id)
     }
-    if clearCrashCount > Self.maxPoisonRuns {
+    let maxBlameCount = Self.maxRecordedStarts * Set(bystanders.joined()).count
+    let excusedCount = min(bystanders.count { !$0.isEmpty }, maxBlameCount)
+    if task.runs.count > Self.maxPoisonRuns + excusedCount {
       world.reportViolation("task \(task.id) has killed \(task.runs.count) workers")
     }
   }
