@@ -7,29 +7,31 @@ internal import SystemSupport
 /// drops a task whose count exceeds 20 (`DeliveryLimitTests`). A poison message crashes its worker, which then cannot count
 /// the attempt. The remedy for both is to *replace* the task: a copy goes to the tail of the queue, and its confirm lets
 /// the worker ack the original. The copy is not redelivered, and has a delivery count of zero. Its header has the *recorded
-/// starts*, the number of crashes of which the task is suspected if it is redelivered. All thresholds mean "at least".
+/// starts*, the number of crashes of which the task is suspected if it is redelivered.
 ///
-/// 1. A redelivered task with five recorded starts is parked in the failed queue instead of run.
-/// 2. Any other *suspect* is replaced instead of run. A suspect has a delivery count of 10, or is redelivered with a
-///    recorded start. A classic queue counts nothing, so after a crash on this machine, its redeliveries are suspects, too,
-///    but only those for which rule 3 records a start.
+/// 1. A redelivered task with five or more recorded starts is parked in the failed queue instead of run.
+/// 2. Any other *suspect* is replaced, and only its copy runs. A suspect has a delivery count of 10 or more, or is redelivered
+///    with a recorded start. A classic queue counts nothing, so after a crash on this machine, its first redeliveries are
+///    suspects, too, as many as there is room to run: `--jobs` times the size of a batch or window, less the running tasks.
 /// 3. The copy records one more start only if the suspect can have been running in the crashed worker, whose running tasks
 ///    are redelivered ahead of its prefetched ones. In each second, that holds for as many suspects as there is room to
 ///    run, and for one suspect that has recorded starts already.
-/// 4. Tasks with two recorded starts run *isolated*, ten seconds apart, so that a crash counts against only one of them.
-///    Tasks with one start, which are mostly innocent, do so only for a minute after such a task was redelivered.
+/// 4. Tasks with several recorded starts run *isolated*: each waits up to ten seconds for the previous one to end, so that a
+///    crash counts against one of them. Tasks with one start do so only for a minute after a task with any was redelivered.
 /// 5. A crash during a replacement leaves both the original and its copy. So a task with recorded starts waits until all
-///    copies are complete. Any other redelivered task does so for two seconds after the worker's first suspect.
+///    copies are complete, and any other redelivered task does so for two seconds after the worker's first suspect. In the
+///    first second of the *risky run* of either kind of task, a classic queue's first redeliveries are no suspects.
 /// 6. A released task is replaced instead of nacked if a nack would look like a crash, or could use up a delivery limit.
 ///    The copy has one start less, because a release is no crash.
-/// 7. An isolated task for which a worker has no room keeps its starts, or else a poison message could escape rule 5.
-/// 8. A task with a delivery count of 15 that stays in the worker is replaced at once, before more connections are lost.
+/// 7. A worker with several queues releases a task for which it has no room, but replaces an isolated one with all its
+///    starts. Otherwise, releases would use up the starts of a poison message, which would then not wait for other copies.
+/// 8. From a delivery count of 15 on, a task that stays in the worker is replaced at once, before more connections are lost.
 ///
-/// `--retry-by broker` needs the delivery count. With that option, no rule replaces a task, unless `--no-ack` has acked it.
+/// `--retry-by broker` needs the delivery count, so there rules 2 to 8 replace only a task that `--no-ack` has acked.
 package struct RedeliveryPolicy {
   enum Action: Equatable {
     /// The delivery stays in the worker, and nothing is sent.
-    case keep
+    case stay
     case start
     /// The task and those behind it wait until this time, which may have passed, or until the facts change.
     case holdBack(until: Instant)
@@ -72,9 +74,8 @@ package struct RedeliveryPolicy {
   private var firstCopies: FirstCopies = .notSent
   /// Until when even a task with only one recorded start runs isolated.
   private var heightenedSuspicionDeadline: Instant = .past
-  /// The latest isolated run, until it ends.
+  /// The latest isolated run and the latest risky run, each until it ends.
   private var isolatedRun: (taskNumber: Int, startTime: Instant)?
-  /// The latest run of a task that was redelivered or had a recorded start, until it ends.
   private var riskyRun: (taskNumber: Int, startTime: Instant)?
 
   init(jobs: Int, tasksPerJob: Int, retriesByBroker: Bool, maxTime: Duration?) {
@@ -86,7 +87,7 @@ package struct RedeliveryPolicy {
 
   /// Decides about a task that cannot start now, or whose earlier delivery `isRunning` in this worker (rule 8).
   func decideStay(of history: DeliveryHistory, isRunning: Bool = false) -> Action {
-    guard history.isNearDeliveryLimit, !retriesByBroker else { return .keep }
+    guard history.isNearDeliveryLimit, !retriesByBroker else { return .stay }
     // The copy of a running task records that start, so that a crash of this worker still counts.
     let starts = isRunning ? max(1, history.recordedStarts) : history.recordedStarts
     return Self.decideReplacement(of: history, recording: starts)
@@ -120,7 +121,6 @@ package struct RedeliveryPolicy {
     if history.isPoison { return .park(recordedStarts: starts) }
 
     if history.isUncountedRedelivery {
-      // A risky run that has just begun could crash this worker during the replacement.
       if let riskyRun, now < riskyRun.startTime + Self.simultaneousStartWindow { return .start }
       guard runningCount + recentStarts.count < jobs * tasksPerJob, mayHaveCrashed() else { return .start }
     } else {

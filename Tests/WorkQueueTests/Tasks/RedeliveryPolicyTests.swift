@@ -160,7 +160,7 @@ import Testing
     #expect(actions == [.start, Self.copy(1)])
   }
 
-  // MARK: Rule 6
+  // MARK: Rules 6 and 7
 
   enum Holding: Sendable { case prefetched, kept, acked }
 
@@ -192,11 +192,11 @@ import Testing
     #expect(makePolicy().decideWithoutRoom(for: history, at: start) == action)
   }
 
-  // MARK: Rule 7
+  // MARK: Rule 8
 
   @Test(
     arguments: [
-      (quorum(count: 14), false, .keep), (quorum(count: 14), true, .keep),
+      (quorum(count: 14), false, .stay), (quorum(count: 14), true, .stay),
       (quorum(count: 15), false, copy(0)),
       (quorum(count: 15), true, copy(1)), (quorum(count: 15, starts: 3), true, copy(3)),
       (quorum(count: 15, starts: 5), false, .park(recordedStarts: 5)),
@@ -214,7 +214,7 @@ import Testing
       RedeliveryPolicy.decideRelease(of: history, on: nil, isKept: false, isAcked: $0, retriesByBroker: true)
     }
     #expect(releases == [.nack, Self.copy(1)])
-    #expect(policy.decideStay(of: history) == .keep)
+    #expect(policy.decideStay(of: history) == .stay)
     #expect(policy.decideWithoutRoom(for: history, at: start) == .release)
     #expect(next(history, in: &policy) == .start)
     #expect(next(Self.quorum(count: 1, starts: 5), in: &policy) == .park(recordedStarts: 5))

@@ -114,7 +114,7 @@ final class TaskScheduler {
     }
     // A copy has the same digest and the same recorded starts, so it is kept in its turn.
     let action = policy.decideStay(of: task.history)
-    if action != .keep { task.mayRunElsewhere = true }
+    if action != .stay { task.mayRunElsewhere = true }
     settler.carryOut(action, for: task)
     return .redeliveryOfOtherTask
   }
@@ -148,7 +148,7 @@ final class TaskScheduler {
       tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.isOutputStalled == true
     }
     let action = policy.decideStay(of: task.history)
-    if action != .keep, mustWait { settler.carryOut(action, for: task) }
+    if action != .stay, mustWait { settler.carryOut(action, for: task) }
   }
 
   /// Handles the redelivery of a task that this worker still holds from a session that has ended.
@@ -156,7 +156,7 @@ final class TaskScheduler {
   /// The task does not start again. It adopts the new delivery tag, so that its one run settles the redelivery.
   private func reattach(_ redelivery: Delivery, to orphan: HeldTask) {
     let action = policy.decideStay(of: redelivery.history, isRunning: true)
-    guard orphan.state == .running, action != .keep else {
+    guard orphan.state == .running, action != .stay else {
       return settler.reattach(orphan, redelivery: redelivery)
     }
     // The redelivery becomes a task of its own, only to be replaced. The orphan keeps running, and adopts the copy.
@@ -237,7 +237,7 @@ final class TaskScheduler {
         settler.follow(plan, for: task)
         continue
       }
-      let copies = hasPendingBarrier ? .underway : settler.copies
+      let copies = hasPendingBarrier ? .underway : settler.unconfirmedCopies
       let action = policy.decideHoldBack(of: task.history, copies: copies, at: environment.timer.turnTime)
       if case .holdBack(let time) = action, !environment.timer.isDueOrSchedule(time) { break }
       run(task, plan: plan)

@@ -104,7 +104,7 @@ final class Settler {
   /// Does what `RedeliveryPolicy` has decided about a task that has just arrived.
   func carryOut(_ action: RedeliveryPolicy.Action, for task: HeldTask) {
     switch action {
-    case .keep: break
+    case .stay: break
     case .release: release(task)
     case .replace, .park: follow(planRun(of: task, after: action), for: task)
     case .start, .holdBack, .nack: assertionFailure("\(action) is not decided at a task's arrival")
@@ -374,8 +374,8 @@ final class Settler {
 
   // MARK: Publishing
 
-  /// Whether the run of any task waits for a publish.
-  var copies: RedeliveryPolicy.Copies {
+  /// The state of the publishes that come before a run; this does not say whether the broker has read the acks after them.
+  var unconfirmedCopies: RedeliveryPolicy.Copies {
     guard publishesBeforeRun.contains(where: \.isAwaited) else { return .complete }
     return publisher.isBlocked ? .blockedByAlarm : .underway
   }
