@@ -17,45 +17,44 @@ package struct ControlReply: Equatable, Sendable {
   package var pid: Int = 0
   /// A random number that tells workers apart, because processes in containers can have the same host name and PID.
   package var instanceID: Int = 0
-  /// The work queue that the reply is about; workers of earlier versions do not send it.
-  package var queue: String?
+  /// The work queue that the reply is about.
+  package var queue: String = ""
   /// Whether the worker has an active subscription to the queue.
   package var isConsuming: Bool = false
-  /// The number of the worker's cancelled subscriptions that have unsettled deliveries; a guess up to workq 2.2.
+  /// The number of the worker's cancelled subscriptions that have unsettled deliveries.
   ///
   /// A quorum queue counts these as consumers, and a classic queue does not (RabbitMQ 3.10 to 4.3; see
   /// `query_stat` in `rabbit_fifo`, and `CancelledConsumerTests`).
   var cancelledConsumerCount: Int = 0
-  /// Whether the worker will run the queue's tasks when it has time, even if it is no consumer now; false up to 2.0.
+  /// Whether the worker will run the queue's tasks when it has time, even if it is no consumer now.
   package var isServing: Bool = false
-  /// The worker's other queues that are not paused; empty up to workq 2.0.
+  /// The worker's other queues that are not paused.
   package var otherActiveQueues: [String] = []
   /// Whether `workq pause` has paused the queue in this worker.
   package var isPaused: Bool = false
   /// A lower bound for the number of completions that the worker has yet to report to `publish --wait`.
   ///
-  /// This is the number of tasks that the worker holds, plus 1 if any completion is unconfirmed. It is nil for workers
-  /// from before workq 2.0, which report no completions.
-  package var pendingCompletionCount: Int?
-  /// The number of tasks that the worker has received and not settled; nil up to workq 2.0.
-  package var unfinishedCount: Int?
-  /// Another queue of the worker, if a task of that queue is running; nil up to workq 2.0.
+  /// This is the number of tasks that the worker holds, plus 1 if any completion is unconfirmed.
+  package var pendingCompletionCount: Int = 0
+  /// The number of tasks that the worker has received and not settled.
+  package var unfinishedCount: Int = 0
+  /// Another queue of the worker, if a task of that queue is running.
   package var busyQueue: String?
-  /// Whether the worker uses `--retry-by broker`; nil up to workq 2.0.
-  package var retriesByBroker: Bool?
-  /// The delays of the worker's retries, from which the names of its retry queues follow; empty up to workq 2.0.
+  /// Whether the worker uses `--retry-by broker`.
+  package var retriesByBroker: Bool = false
+  /// The delays of the worker's retries, from which the names of its retry queues follow.
   package var retryDelays: [Duration] = []
-  /// The queue in which the worker parks tasks; nil up to workq 2.0.
-  package var failedQueue: String?
-  /// The retry queues and the failed queue that the worker has published tasks of the queue to; empty up to workq 2.1.
+  /// The queue in which the worker parks tasks.
+  package var failedQueue: String = ""
+  /// The retry queues and the failed queue that the worker has published tasks of the queue to.
   package var usedRelatedQueues: [String] = []
-  /// The exclusive queue on which the worker receives requests, and which ends with its connection; nil up to 2.0.
+  /// The exclusive queue on which the worker receives requests, and which ends with its connection.
   package var controlQueue: String?
   /// The number of running tasks, including orphaned tasks, whose connection was lost.
   package var runningCount: Int = 0
   /// The number of tasks that the worker has received, but not started.
   package var prefetchedCount: Int = 0
-  /// The number of deliveries that the worker keeps for other workers, or that await a claim; zero up to workq 2.2.
+  /// The number of deliveries that the worker keeps for other workers, or that await a claim.
   ///
   /// These are in `pendingCompletionCount` and `unfinishedCount`, but not in `tasks`.
   package var keptCount: Int = 0
@@ -65,34 +64,34 @@ package struct ControlReply: Equatable, Sendable {
 
   package init() {}
 
-  /// Decodes a reply, or returns nil if the message is not a reply.
+  /// Decodes a reply, or returns nil if the message is not a whole reply, so that its sender counts as a silent consumer.
   package init?(_ message: Message) {
     guard let text = message.properties.headers?[Self.replyHeader]?.verbatimText,
       let values = try? JSONParser.parse(Array(text.utf8)), let host = values["host"]?.text,
-      let pid = values["pid"]?.intValue
+      let pid = values["pid"]?.intValue, let queue = values["queue"]?.text,
+      let failedQueue = values["failed_queue"]?.text
     else { return nil }
     self.host = host
     self.pid = pid
     instanceID = values["instance"]?.intValue ?? 0
-    queue = values["queue"]?.text
-    pendingCompletionCount = values["ends"].map(Self.clampedCount)
-    unfinishedCount = values["unfinished"].map(Self.clampedCount)
+    self.queue = queue
+    pendingCompletionCount = Self.clampedCount(values["ends"])
+    unfinishedCount = Self.clampedCount(values["unfinished"])
     if case .array(let list)? = values["retry_milliseconds"] {
       retryDelays = list.prefix(Self.maxRetryDelayCount).compactMap(\.intValue).map { .milliseconds($0) }
     }
-    failedQueue = values["failed_queue"]?.text
+    self.failedQueue = failedQueue
     if case .array(let list)? = values["used_queues"] { usedRelatedQueues = list.compactMap(\.text) }
     controlQueue = values["control_queue"]?.text
     busyQueue = values["busy_queue"]?.text
-    retriesByBroker = values["retry_by_broker"].map { $0 == .boolean(true) }
+    retriesByBroker = values["retry_by_broker"] == .boolean(true)
     isContinuation = values["rest"] == .boolean(true)
     isConsuming = values["consuming"] == .boolean(true)
     isServing = values["serving"] == .boolean(true)
     if case .array(let list)? = values["other_queues"] { otherActiveQueues = list.compactMap(\.text) }
     isPaused = values["paused"] == .boolean(true)
     runningCount = Self.clampedCount(values["running"])
-    cancelledConsumerCount =
-      values["cancelled_consumers"].map(Self.clampedCount) ?? (!isConsuming && runningCount > 0 ? 1 : 0)
+    cancelledConsumerCount = Self.clampedCount(values["cancelled_consumers"])
     prefetchedCount = Self.clampedCount(values["waiting"])
     keptCount = Self.clampedCount(values["kept"])
     if case .array(let list)? = values["tasks"] { tasks = list.compactMap { ControlTaskInfo(json: $0) } }
@@ -160,7 +159,7 @@ package struct ControlTaskInfo: Equatable, Sendable {
   package static let maxBodyPartLength: Int = 200
 
   package var messageID: String?
-  /// The PID of the task's command; nil if the task has no process, or if the worker is of an earlier version.
+  /// The PID of the task's command; nil if the task has no process.
   package var commandPID: Int?
   package var state: State = .running
   /// How long the task has been running or, if it has not started, how long it has been in the worker.
@@ -171,11 +170,11 @@ package struct ControlTaskInfo: Equatable, Sendable {
   package var progress: String?
   /// The path of the file that gets the command's output (`--output-dir`).
   package var outputFile: String?
-  /// The worker that keeps the redelivery of this orphaned task; always nil up to workq 2.3.
+  /// The worker that keeps the redelivery of this orphaned task.
   package var keeper: String?
   /// The beginning of the task's body, as text.
   package var bodyPrefix: String = ""
-  /// The `BodyExcerpt` of a body that fills `bodyPrefix`; always nil up to workq 2.0.
+  /// The `BodyExcerpt` of a body that fills `bodyPrefix`.
   package var bodyExcerpt: String?
 
   /// Whether `bodyPrefix` is the body itself, which is not cut, and has neither a hidden password nor replaced bytes.

@@ -252,7 +252,7 @@ package struct PauseController: ~Copyable {
     if case .opened = event { statusRequestTime = nil }
     lease.handle(event)
     for index in queues.indices {
-      let error = try queues[index].handle(event, isOnlyQueue: queues.count == 1, on: connector.connection)
+      let error = try queues[index].handle(event, on: connector.connection)
       guard let error else { continue }
       if error.blamesHomeNode {
         reportUnavailableMarker(error)

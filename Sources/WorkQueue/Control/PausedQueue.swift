@@ -89,19 +89,15 @@ struct PausedQueue {
   /// Handles an event of the connection, unless the event is about another queue.
   ///
   /// - Returns: The error with which the broker has refused the marker queue, which is returned only once.
-  mutating func handle(
-    _ event: AMQP.Event, isOnlyQueue: Bool, on connection: Connection?
-  ) throws(AMQPError) -> AMQPError? {
+  mutating func handle(_ event: AMQP.Event, on connection: Connection?) throws(AMQPError) -> AMQPError? {
     if case .queueResponse(let request, let response) = event {
       pendingRequests.removeAll { $0 == request }
       if [.declare(markerQueue), markerBindRequest].contains(request) {
         return try handleMarkerResponse(to: request, response: response, on: connection)
       }
     }
-    if case .delivered(let delivery) = event, let reply = ControlReply(delivery.message) {
-      // The replies of earlier versions do not name their queue, so they count only if a single queue is paused.
-      let isAboutThisQueue = reply.queue.map { $0 == workers.queue } ?? isOnlyQueue
-      guard isAboutThisQueue else { return nil }
+    if case .delivered(let delivery) = event, ControlReply(delivery.message)?.queue != workers.queue {
+      return nil
     }
     guard let reply = try workers.handle(event) else { return nil }
     if reply.isConsuming { repliedConsumers.insert(reply.workerID) }

@@ -7,7 +7,7 @@ internal import SystemSupport
 /// queue. A message in that queue has one line for each completion, such as "done 17" or "parked 18 exit status 3".
 ///
 /// The publisher keeps no bodies, so a failure is preceded by a line such as "body 18 Y2F0LmpwZw==", with an excerpt in
-/// Base64. Publishers up to workq 2.2 skip that line, and their workers do not send it.
+/// Base64.
 package struct Completion: Equatable, Sendable {
   /// The raw values go over the wire between workers and publishers of different versions, and must not change.
   package enum Status: String, Sendable {

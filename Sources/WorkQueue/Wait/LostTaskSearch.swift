@@ -13,7 +13,7 @@ package final class LostTaskSearch {
     case stalled(Stall, isNextQueue: Bool)
     /// This number of the queue's consumers are not known to publish completions.
     ///
-    /// They are other programs, workers that get no control requests, or workers of earlier versions.
+    /// They are other programs, or workers that get no control requests.
     case nonReportingConsumers(Int, queue: String)
     /// No task was found, but the tasks may be where no count shows them, so the wait continues.
     case inconclusive(BlindSpot)
@@ -182,7 +182,7 @@ package final class LostTaskSearch {
   }
 
   private static func isEmpty(_ workload: Workload) -> Bool {
-    let hasPendingCompletions = workload.workers.contains { ($0.pendingCompletionCount ?? 0) > 0 }
+    let hasPendingCompletions = workload.workers.contains { $0.pendingCompletionCount > 0 }
     return !workload.hasTasks && !hasPendingCompletions && workload.silentConsumerCounts.isEmpty
       && workload.countError == nil
   }
@@ -195,8 +195,7 @@ package final class LostTaskSearch {
     for workload in counter.workloads where !workload.snapshots.work.isMissing {
       let queue = workload.workQueue
       if queuesWithBrokerRetries.contains(queue) { return .brokerRetries(queue: queue) }
-      let workers = workload.workers
-      guard workers.isEmpty || workers.contains(where: { $0.retriesByBroker == nil }) else { continue }
+      guard workload.workers.isEmpty else { continue }
       if try counter.mayDelayRetries(in: queue) { return .possibleBrokerRetries(queue: queue) }
     }
     return nil
@@ -212,9 +211,7 @@ package final class LostTaskSearch {
       let isNew = reportedStalls.insert(stall).inserted
       if isNew { report(.stalled(stall, isNextQueue: nextQueues.contains(queue))) }
     }
-    let oldWorkerCount = workload.workers.count { $0.pendingCompletionCount == nil }
-    let consumerCount = (workload.silentConsumerCounts[queue] ?? 0) + oldWorkerCount
-    guard consumerCount > 0 else { return }
+    guard let consumerCount = workload.silentConsumerCounts[queue] else { return }
     nonReportingCounts[queue, default: 0] += 1
     if nonReportingCounts[queue] == Self.countsBeforeReportingConsumers {
       report(.nonReportingConsumers(consumerCount, queue: queue))

@@ -32,7 +32,7 @@ struct SeenWorkers {
         guard let name = reply.controlQueue, name.utf8.count <= ShortString.maxLength else {
           continue
         }
-        busyWorkers[name] = (reply.unfinishedCount ?? 0) > 0 ? queue : nil
+        busyWorkers[name] = reply.unfinishedCount > 0 ? queue : nil
         missingWorkers.remove(name)
         silentWorkers.remove(name)
       }
@@ -54,6 +54,6 @@ struct SeenWorkers {
   private static func queues(impliedBy reply: ControlReply, workQueue: String) -> [String] {
     let retryQueues = reply.retryDelays.map { DelayQueue.retry(of: workQueue, after: $0).name }
     // A delay that no queue can have gives a name that would be taken for that of a failed queue.
-    return retryQueues.filter(DelayQueue.isDelayQueueName) + [reply.failedQueue].compactMap(\.self)
+    return retryQueues.filter(DelayQueue.isDelayQueueName) + [reply.failedQueue]
   }
 }

@@ -54,12 +54,8 @@ struct WorkerSurvey {
     while let event = try connection.nextEvent(within: .zero) {
       switch event {
       case .delivered(let delivery):
-        // A worker from before workq 2.0 does not name its queue.
-        let onlyQueue = askedQueues.count == 1 ? askedQueues[0] : nil
-        guard let reply = ControlReply(delivery.message), let queue = reply.queue ?? onlyQueue else {
-          continue
-        }
-        repliesByWorker[queue, default: [:]][reply.workerID] = reply
+        guard let reply = ControlReply(delivery.message) else { continue }
+        repliesByWorker[reply.queue, default: [:]][reply.workerID] = reply
       case .channelClosed(let error, _):
         try recordRefusal(error)
       default:

@@ -54,20 +54,12 @@ package struct Workload: Equatable {
   package var countError: AMQPError? { snapshots.all.lazy.compactMap(\.error).first }
 
   /// Whether a worker uses `--retry-by broker`, whose retries are in no count.
-  var hasBrokerRetries: Bool { workers.contains { $0.retriesByBroker == true } }
+  var hasBrokerRetries: Bool { workers.contains(where: \.retriesByBroker) }
 
   private var prefetchedCount: Int { workers.reduce(0) { $0 + $1.prefetchedCount } }
 
   /// The tasks that workers hold.
-  ///
-  /// A worker of workq 2.0 counts its unconfirmed completions as one more task, and an earlier worker leaves out the
-  /// tasks whose copies are unconfirmed.
-  private var unfinishedCount: Int {
-    workers.reduce(0) { count, worker in
-      let activeCount = worker.runningCount + worker.prefetchedCount
-      return count + (worker.unfinishedCount ?? worker.pendingCompletionCount ?? activeCount)
-    }
-  }
+  private var unfinishedCount: Int { workers.reduce(0) { $0 + $1.unfinishedCount } }
 
   private func readyCount(of role: QueueFamily.Role) -> Int {
     snapshots.all.filter { $0.member.role == role }.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
@@ -83,7 +75,7 @@ package struct Workload: Equatable {
     }
     let hasReadyTasks = readyCount(of: .work) > 0
     if !hasReadyTasks {
-      let holdsEndedTasks = workers.contains { ($0.unfinishedCount ?? 0) > $0.prefetchedCount }
+      let holdsEndedTasks = workers.contains { $0.unfinishedCount > $0.prefetchedCount }
       return holdsEndedTasks ? Stall(queue: workQueue, cause: .endedTasksHeld) : nil
     }
     if workers.isEmpty { return Stall(queue: workQueue, cause: .noWorker) }
@@ -106,7 +98,7 @@ package struct Stall: Hashable {
     case paused
     /// The workers run tasks of `otherQueue`.
     case busyWithOtherQueue
-    /// The workers do not consume, for example because of `--pause-after`, or do not say which other queue they serve.
+    /// The workers do not consume, for example because of `--pause-after`.
     case notConsumed
     /// A worker holds tasks that have ended, because the broker does not accept their copies or outputs.
     case endedTasksHeld

@@ -1,7 +1,7 @@
 /// Counts the tasks that have left a worker, by what has become of them.
 ///
-/// `Planner` chooses a task's counter. For a new counter, the compiler names the switches that need it. Publishers of
-/// earlier versions ignore a `Completion` with a new status, so such a task must report one of the existing ones.
+/// `Planner` chooses a task's counter. For a new counter, the compiler names the switches that need it. A publisher of
+/// the latest release ignores a `Completion` with a new status, so such a task must report one of the existing ones.
 package struct TaskCounts: Equatable, Sendable {
   /// The counter under which a task is counted when it leaves the worker.
   ///

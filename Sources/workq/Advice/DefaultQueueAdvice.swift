@@ -145,7 +145,7 @@ struct DefaultQueueAdvice {
       in: entries ?? [:], except: defaultQueue, guessesFailedQueues: reader == .failed || reader == .retry)
     queues = try workQueuesWithSubject(among: families, on: &connection)
     guard reader.concernsWorkers else { return }
-    // The workers of earlier versions register only the queues that have had failures.
+    // The registry lacks temporary queues, and the queues of users who may not write to it.
     let answeringQueues = try QueueWorkers.collectStates(forQueue: nil, on: &connection).map(\.queue)
     queues = Set(queues + answeringQueues).subtracting([defaultQueue]).sorted()
   }

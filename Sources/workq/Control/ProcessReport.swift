@@ -178,7 +178,7 @@ struct ProcessReport: WatchReport {
     let prefetchedCount = replies.reduce(0) { $0 + $1.prefetchedCount }
     // `pendingCompletionCount` includes all tasks that a worker holds, so the rest have finished but are not settled.
     let finishedCount = replies.reduce(0) {
-      $0 + max(0, ($1.pendingCompletionCount ?? 0) - $1.runningCount - $1.prefetchedCount - $1.keptCount)
+      $0 + max(0, $1.pendingCompletionCount - $1.runningCount - $1.prefetchedCount - $1.keptCount)
     }
     let workerNoun = workerCount == 1 ? "worker" : "workers"
     let hostNoun = hostCount == 1 ? "host" : "hosts"
@@ -228,11 +228,7 @@ extension ControlTaskInfo {
   func name(width: Int) -> String { TaskName.plain(knownBody, width: width) }
 
   /// The body, with an ellipsis for each part that the worker has left out.
-  var knownBody: [UInt8] {
-    // A worker of workq 2.0 sends only the beginning of a long body, whose end must not pass for the body's end.
-    let mayBeCut = bodyPrefix.utf8.count >= Self.maxBodyPartLength
-    return Array((bodyExcerpt ?? bodyPrefix + (mayBeCut ? "…" : "")).utf8)
-  }
+  var knownBody: [UInt8] { Array((bodyExcerpt ?? bodyPrefix).utf8) }
 }
 
 extension QueueWorkers {

@@ -155,10 +155,7 @@ struct RecreateChecks {
   private func checkIsInUse(_ queue: String, on connection: inout Connection) throws(AMQPError) -> Bool {
     do throws(AMQPError) {
       let workers: QueueWorkers = try QueueWorkers.collectStates(forQueue: queue, on: &connection)[0]
-      let heldCounts: [Int] = workers.replies.map {
-        $0.unfinishedCount ?? ($0.runningCount + $0.prefetchedCount)
-      }
-      return workers.servingCount > 0 || heldCounts.contains { $0 > 0 }
+      return workers.servingCount > 0 || workers.replies.contains { $0.unfinishedCount > 0 }
     } catch  where error.kind == .notFound {
       return false
     } catch  where error.kind == .accessRefused {

@@ -44,7 +44,7 @@ struct WorkerSearch {
       gaps.append("\(NumberFormat.taskCount(unknownCount)) running, of which workers tell too little")
     }
     if workers.unresponsiveConsumerCount > 0 { gaps.append("the tasks of consumers that do not answer") }
-    if workers.replies.contains(where: { $0.retriesByBroker == true }) {
+    if workers.replies.contains(where: \.retriesByBroker) {
       gaps.append("the retries of --retry-by broker")
     }
   }

@@ -44,7 +44,7 @@ struct PublishWaitReport {
       stall.message(isNextQueue: isNextQueue)
     case .nonReportingConsumers(let count, let queue):
       "\(count == 1 ? "1 consumer" : "\(count) consumers") of '\(queue)' may not report finished tasks: "
-        + "another program, or an earlier version of workq \(limitHint)"
+        + "another program, or a worker that does not answer \(limitHint)"
     case .inconclusive(let blindSpot):
       "no queue shows the remaining tasks, but \(explanation(of: blindSpot)); still waiting \(limitHint)"
     case .failed(let error):
@@ -61,8 +61,7 @@ struct PublishWaitReport {
     case .brokerRetries(let queue):
       "'\(queue)' may be delaying their retries, because a worker uses --retry-by broker"
     case .possibleBrokerRetries(let queue):
-      "'\(queue)' may be delaying their retries (--retry-by broker), which only a running worker of workq 2.1 "
-        + "or later can rule out"
+      "'\(queue)' may be delaying their retries (--retry-by broker), which only a running worker can rule out"
     }
   }
 

@@ -48,8 +48,4 @@ import Testing
   @Test func `an id that is no UUID is never shortened`() throws {
     try #expect(table(width: 100) { $0.messageID = "nightly-import" }[1].contains("  nightly-import  "))
   }
-
-  @Test func `marks the end of what an earlier worker sends of a long body`() throws {
-    try #expect(table(width: 100) { $0.bodyPrefix = String(repeating: "x", count: 200) }[1].hasSuffix("xx…"))
-  }
 }

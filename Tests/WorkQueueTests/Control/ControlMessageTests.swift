@@ -65,6 +65,16 @@ import Testing
     #expect(ControlReply(ControlRequest(.list).message) == nil)
   }
 
+  /// Such a reply would pass for that of an idle worker, so that `wait` would end while the worker has tasks.
+  @Test(arguments: [
+    #"{"host":"db1","pid":42,"running":1}"#, #"{"host":"db1","pid":42,"queue":"q","running":1}"#,
+  ])
+  func `a reply without the keys that every worker sends is ignored`(json: String) {
+    var message = Message(body: [])
+    message.properties.headers = ["x-workq-answer": .text(json)]
+    #expect(ControlReply(message) == nil)
+  }
+
   @Test func `a reply with many tasks needs several messages`() throws {
     let reply = makeReply(taskCount: 2000)
     let messages = reply.messages
@@ -89,7 +99,7 @@ import Testing
   }
 
   @Test(arguments: [
-    "0", "progres=1", "#x progress=1", #"{"status":0,"progress":"1"}"#, #"{"exit_status":0,"progress":"1"}"#,
+    "0", "progres=1", "#x progress=1", #"{"exit_status":0,"progress":"1"}"#,
     "65 progress=1",
   ])
   func `other lines are none`(line: String) { #expect(ResultLine(Array(line.utf8)[...])?.progress == nil) }

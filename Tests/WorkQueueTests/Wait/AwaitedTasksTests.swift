@@ -82,7 +82,7 @@ import Testing
   }
 
   @Test(arguments: [[], [0xff, 0x0a, 0x20], Array("a.csv".utf8)])
-  func `a failure carries its body in a line that earlier versions skip`(body: [UInt8]) {
+  func `a failure carries its body in a line of its own`(body: [UInt8]) {
     let completion = Completion(taskNumber: 18, status: .parked, reason: "exit status 3", bodyExcerpt: body)
     #expect(completion.encodedLines.hasSuffix("\nparked 18 exit status 3\n"))
     #expect(Completion.all(in: Message(body: Array(completion.encodedLines.utf8))) == [completion])

@@ -33,10 +33,8 @@ extension Workload {
     #expect(workload.runningCount == 2)
   }
 
-  @Test func `an unconfirmed completion is a task only if the worker does not tell the two apart`() throws {
-    var reply = try worker { $0.pendingCompletionCount = 1 }
-    #expect(Workload(workers: [reply]).hasTasks)
-    reply.unfinishedCount = 0
+  @Test func `an unconfirmed completion is no task`() throws {
+    let reply = try worker { $0.pendingCompletionCount = 1 }
     #expect(!Workload(workers: [reply]).hasTasks)
   }
 

@@ -85,10 +85,9 @@ final class Claim {
 
   /// Records that the keeper has returned its delivery or has gone, so that the task is probably ready in its queue.
   func recordReturn(at now: Instant) {
-    // Making room for a task at the tail would only send other tasks there, too.
-    let isWorthRecalling: Bool = phase.keeper?.handsTasksOver == true
+    assert(phase.keeper != nil, "only a keeper can return a delivery")
     forgetKeeper(at: now)
-    if isWorthRecalling { remainingRecallCount = Self.recallCount }
+    remainingRecallCount = Self.recallCount
   }
 
   /// Returns whether the claimant should make room for the task's redelivery; call this once for each claim that is sent.

@@ -4,7 +4,7 @@ internal import SystemSupport
 /// A message between the claimant of orphaned tasks and the workers that may keep their redeliveries.
 ///
 /// A claimant publishes its notices to all workers of the queue, and a keeper answers to the claimant's control queue. Like a
-/// `ControlRequest`, the message has no body, so that a connection gets one through during an alarm. Workers up to workq 2.2 ignore it.
+/// `ControlRequest`, the message has no body, so that a connection gets one through during an alarm.
 struct ClaimMessage: Equatable {
   /// What a worker says about one task.
   struct Notice: Equatable {
@@ -27,7 +27,7 @@ struct ClaimMessage: Equatable {
     let digest: String
     /// The name of a kept delivery, which is unique among all workers; nil while the claimant has chosen none.
     var delivery: String?
-    /// Whether a claim is withdrawn because the claimant holds the redelivery itself; workq up to 2.8 ignores this.
+    /// Whether a claim is withdrawn because the claimant holds the redelivery itself.
     var isReattached: Bool = false
   }
 
@@ -38,16 +38,13 @@ struct ClaimMessage: Equatable {
   /// A random text that identifies the sending process.
   let sender: String
   let host: String
-  /// The ID of the sending process; nil in the messages of workq 2.3.
-  var pid: Int?
+  let pid: Int
   /// The sender's control queue, if the sender listens at present.
   let replyQueue: String?
   let notices: [Notice]
 
   /// The sender as `workq ps` names a worker.
-  var workerName: String { pid.map { "\(host):\($0)" } ?? host }
-  /// Whether the sender takes part in a `Handover`, which came with the same version as `pid`.
-  var knowsHandovers: Bool { pid != nil }
+  var workerName: String { "\(host):\(pid)" }
 
   /// The notices as JSON in a header, split into as many messages as they need.
   var messages: [Message] {
@@ -75,7 +72,7 @@ extension ClaimMessage {
   init?(_ message: Message) {
     guard let text = message.properties.headers?[Self.header]?.verbatimText,
       let values = try? JSONParser.parse(Array(text.utf8)), let sender = values["sender"]?.text,
-      case .array(let list)? = values["notices"]
+      let pid = values["pid"]?.intValue, case .array(let list)? = values["notices"]
     else { return nil }
     let notices: [Notice] = list.compactMap { item in
       guard let kind = item["kind"]?.text.flatMap(Notice.Kind.init), let digest = item["task"]?.text else {
@@ -86,8 +83,7 @@ extension ClaimMessage {
         isReattached: item["reattached"] == .boolean(true))
     }
     self.init(
-      sender: sender, host: values["host"]?.text ?? "", pid: values["pid"]?.intValue,
-      replyQueue: values["reply_queue"]?.text,
+      sender: sender, host: values["host"]?.text ?? "", pid: pid, replyQueue: values["reply_queue"]?.text,
       notices: notices)
   }
 }

@@ -16,8 +16,6 @@ enum ClaimPhase: Equatable {
     /// Equal tasks may be kept several times, and naming one delivery lets the claim lapse for all others.
     let delivery: String
     let workerName: String
-    /// Whether the keeper returns a delivery to the head of its queue, which a keeper of workq 2.3 may not do.
-    var handsTasksOver: Bool = true
     /// When the keeper counts as lost; `never` while the keeper owes no answer.
     var answerDeadline: Instant = .never
   }

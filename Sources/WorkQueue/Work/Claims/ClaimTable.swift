@@ -9,8 +9,6 @@ struct ClaimTable {
     /// Whether the claimant's attempt is over, so that the claimant is about to settle the task.
     let hasEnded: Bool
     let expiry: Duration
-    /// Whether the claimant makes room for a returned task, which workq 2.3 does not.
-    var recallsTasks: Bool = true
   }
 
   /// How long a claim lasts without a renewal, which is how long the death of a claimant delays its task.

@@ -112,8 +112,7 @@ final class Claimant {
         keptTask?.claim?.recordReturn(at: environment.timer.turnTime)
         keptTask?.queue.mayHaveClaimedTaskReady = true
       } else if let task = keptTask ?? candidates.first(where: { $0.claim?.phase.isSearching == true }) {
-        let keeper: ClaimPhase.Keeper = ClaimPhase.Keeper(
-          delivery: delivery, workerName: message.workerName, handsTasksOver: message.knowsHandovers)
+        let keeper: ClaimPhase.Keeper = ClaimPhase.Keeper(delivery: delivery, workerName: message.workerName)
         record(keeper, of: task, isAfterEnd: notice.kind == .keptAfterEnd)
       }
     }

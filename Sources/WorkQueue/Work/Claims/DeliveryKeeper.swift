@@ -168,7 +168,7 @@ final class DeliveryKeeper {
     }
     let claim = ClaimTable.Entry(
       claimantID: message.sender, host: message.host, replyQueue: replyQueue, hasEnded: notice.kind == .ended,
-      expiry: listeningTime + ClaimTable.claimLifetime, recallsTasks: message.knowsHandovers)
+      expiry: listeningTime + ClaimTable.claimLifetime)
     queue.heardClaims.record(claim, for: notice.digest, at: listeningTime)
     return matches.map { entry in
       // The claimant may have chosen a delivery that is gone. If it stays with that choice, this one is an equal task.
@@ -240,7 +240,6 @@ final class DeliveryKeeper {
     }
     let notice = ClaimMessage.Notice(kind: .returned, digest: digest, delivery: name(of: task))
     sender.answer([notice], about: task.queue, to: claim.replyQueue)
-    guard claim.recallsTasks else { return }
     handovers.trimPrefix { $0.deadline <= timer.turnTime }
     handovers.append((task: task, deadline: timer.turnTime + Claim.handoverTimeout))
   }
@@ -253,6 +252,6 @@ final class DeliveryKeeper {
   /// Returns the tasks of a queue that are kept or await a claim, each with whether a claimant would make room for it.
   func withheldTasks(of queue: TaskQueue) -> [(task: HeldTask, isRecalled: Bool)] {
     entries.filter { $0.task.queue === queue && Self.isWithheld($0.task) }
-      .map { (task: $0.task, isRecalled: $0.task.state == .kept && $0.claim?.recallsTasks == true) }
+      .map { (task: $0.task, isRecalled: $0.task.state == .kept && $0.claim != nil) }
   }
 }

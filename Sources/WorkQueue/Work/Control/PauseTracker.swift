@@ -149,7 +149,7 @@ struct PauseTracker {
     case (.declare, .success(let status)):
       isPaused = status.readyCount > 0
     default:
-      // This includes a worker without permission for the marker queue, which starts as earlier versions did.
+      // This includes a worker without permission for the marker queue, which starts unpaused.
       isPaused = false
     }
     markerCheck = .completed

@@ -35,7 +35,7 @@ extension HeldTask {
     if forwardsWaiterHeader {
       return [Completion(taskNumber: taskNumber, status: .forwarded, reason: nextQueue)]
     }
-    // The queue's name needs a line of its own, because workq 2.0 prints the reason of `done` as an error.
+    // The queue's name needs a line of its own, because a publisher prints the reason of `done` as an error.
     return [Completion(taskNumber: taskNumber, status: .batched, reason: nextQueue), done]
   }
 }

@@ -79,7 +79,7 @@ import Testing
     try Program.workq("declare", queue, "--type", "quorum", "--retry-delay", "1h").succeed()
     let publish = try Program.workq("publish", "--wait", "-q", queue, "task").start()
     _ = try worker(queue, ["--retry-by", "broker", "--count", "1", "--no-control"], script: "exit 1").run()
-    try publish.waitForError("which only a running worker of workq 2.1 or later can rule out; still waiting")
+    try publish.waitForError("which only a running worker can rule out; still waiting")
     #expect(publish.isRunning)
   }
 

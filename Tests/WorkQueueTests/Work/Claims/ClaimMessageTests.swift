@@ -42,7 +42,8 @@ import Testing
     let notices = (0..<1200).map {
       ClaimMessage.Notice(kind: .keptAfterEnd, digest: digest(body: "\($0)") ?? "", delivery: delivery)
     }
-    let messages = ClaimMessage(sender: "s", host: "h", replyQueue: "q.worker.1", notices: notices).messages
+    let messages = ClaimMessage(sender: "s", host: "h", pid: 7, replyQueue: "q.worker.1", notices: notices)
+      .messages
     for message in messages { _ = try EncodedMessage(message, exchange: "amq.direct", routingKey: "workq.q") }
     #expect(messages.compactMap(ClaimMessage.init).flatMap(\.notices) == notices)
     #expect(messages.allSatisfy { ControlRequest($0) == nil })
