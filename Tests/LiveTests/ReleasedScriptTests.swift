@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Scripts that were written for released versions, with the results that they had then.
+/// Scripts that work with the latest release, with the results that they have there.
 @Suite(.live) struct ReleasedScriptTests {
   /// Command lines of sh, in which `$q` is a fresh queue, and what is read from the JSON objects that they print.
   struct Reader: CustomTestStringConvertible, Sendable {
@@ -41,31 +41,28 @@ import Testing
     .slow,
     arguments: [
       Reader(
-        script: "workq publish -q $q --json --message-id 7 x", keys: "status message_id bytes",
+        script: "workq publish -q $q --json --message-id 7 x", keys: "event message_id bytes",
         values: "published 7 1"),
       Reader(
-        script: "echo no | workq publish -q $q --jsonl --json", keys: "status record", event: "failed",
+        script: "echo no | workq publish -q $q --jsonl --json", keys: "event record", event: "failed",
         values: "failed 1"),
       Reader(
         script: "workq publish -q $q --delay 1m x; workq status $q --delay 1m --json | grep '\"delay\"'",
-        keys: "role delay_ms waiting", values: "delay 60000 1"),
-      Reader(
-        script: "workq publish -q $q --delay 1h x; workq status $q.delay.3600000 --json", keys: "waiting",
-        values: "1"),
+        keys: "role delay_seconds waiting", values: "delay 60 1"),
       Reader(
         script: "\(fail) --on-failure park -- false 2>&-; workq peek $q.failed --json",
-        keys: "delivery.attempts delivery.reason", values: "1 exit status 1"),
+        keys: "delivery.attempt delivery.error", values: "1 exit status 1"),
       Reader(
-        script: "\(fail) --json -- false", keys: "settlement exit_status", event: "failed", values: "retry 1"),
+        script: "\(fail) --json -- false", keys: "action exit_status", event: "failed", values: "retry 1"),
       Reader(
-        script: "\(fail) --json -- false", keys: "retried handed_back tasks_in_vain", event: "stopped",
+        script: "\(fail) --json -- false", keys: "retried released stale", event: "stopped",
         values: "1 0 0"),
-      Reader(script: "\(fail) --json --dot 0", keys: "task body", event: "received", values: "1 x"),
+      Reader(script: "\(fail) --json --dot 0", keys: "task body", event: "started", values: "1 x"),
       Reader(
-        script: "workq work -q $q --drain --log json -- cat 2>&1", keys: "event", event: "waiting",
-        values: "waiting"),
+        script: "workq work -q $q --drain --log json -- cat 2>&1", keys: "event", event: "consuming",
+        values: "consuming"),
     ])
-  func `a script finds the JSON keys and events of 1.0`(reader: Reader) throws {
+  func `a script finds its JSON keys and events`(reader: Reader) throws {
     let result = try run(reader.script)
     try expect(reader.read(result.output), equals: [reader.values], "\(result.output)\(result.error)")
   }
@@ -86,10 +83,9 @@ import Testing
       ("workq publish -q $q --ttl 1h --delay 1m x && echo sent", 0, "sent\n"),
       ("seq 2 | workq publish -q $q --no-confirm -l --failed-to /dev/null && echo sent", 0, "sent\n"),
       (
-        "\(fail) -- false; workq peek $q.retry.10000 --json | grep -q '\"x\"' && workq move $q.retry.10000 $q",
+        "\(fail) -- false; workq peek $q.retry.10000ms --json | grep -q '\"x\"' && workq move $q.retry.10000ms $q",
         0, ": 1 moved\n"
       ),
-      ("workq publish -q $q --delay 1h x; workq purge --force $q.delay.3600000", 0, ": 1 removed\n"),
       ("workq publish --flush-spool=x 2>&1", 64, "takes no value"),
       (
         "cd $(mktemp -d) && workq publish -q $q --flush-spool --spool=kept --priority 3 && echo sent", 0,
@@ -101,7 +97,7 @@ import Testing
       ),
       ("workq work -q $q --drain -- no-such-command && echo drained", 0, "drained\n"),
     ] as [(String, Int32, String)])
-  func `a command line of 1.0 has its result`(script: String, status: Int32, output: String) throws {
+  func `a command line has its result`(script: String, status: Int32, output: String) throws {
     let result = try run(script)
     #expect(result.status == status, "\(result.error)")
     #expect(result.output.contains(output), "\(result.output)\(result.error)")

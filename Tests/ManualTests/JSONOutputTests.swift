@@ -38,10 +38,9 @@ import Testing
     }
   }
 
-  /// Parses the JSON objects on stdout, and expects workq-json(7) or the list of old names to have all their keys.
+  /// Parses the JSON objects on stdout, and expects workq-json(7) to have all their keys.
   private func objects(_ output: String, _ subcommand: String) throws -> [[String: Any]] {
-    let old = LegacyJSONNames.keys.filter { $0.source.rawValue == subcommand }.map(\.legacyName)
-    let documented = try ManualPage.jsonNames(subcommand).union(old)
+    let documented = try ManualPage.jsonNames(subcommand)
     return try output.split(separator: "\n").map { line in
       let value = try JSONSerialization.jsonObject(with: Data(line.utf8))
       let object = try #require(value as? [String: Any], "\(line)")

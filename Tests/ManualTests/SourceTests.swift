@@ -114,14 +114,6 @@ import Testing
     }
   }
 
-  @Test func `workq-json(7) lists exactly the old names of keys and events`() throws {
-    let rows = try ManualPage("workq-json.7").section("OLD NAMES").filter { $0.contains(" Ta Li ") }
-    let listed = rows.map { $0.dropFirst(".It ".count).components(separatedBy: " Ta Li ") }
-    let keys = LegacyJSONNames.keys.map { [$0.source.rawValue, $0.legacyName, $0.currentKey.rawValue] }
-    let events = LegacyJSONNames.workerEvents.map { ["work event", $0.legacyName, $0.currentName] }
-    #expect(listed == keys + events)
-  }
-
   @Test func `workq-json(7) names a subcommand for every key`() throws {
     let documented = Set(try Subcommand.names.flatMap(ManualPage.jsonNames))
     #expect(Set(JSONKey.allCases.map(\.rawValue)).subtracting(documented) == [])

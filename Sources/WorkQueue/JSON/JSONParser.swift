@@ -1,7 +1,7 @@
 /// A strict JSON parser (RFC 8259).
 ///
 /// Text after the value, an unpaired surrogate and invalid UTF-8 are errors. The only extension is that a comma may
-/// follow the last item of an array or object, because workq 1.0 accepted that.
+/// follow the last item of an array or object, as it often does in JSON that a person or a shell loop has written.
 package struct JSONParser {
   /// The error for a text that is not valid JSON, or that exceeds a limit of the parser.
   package struct Malformed: Error, Equatable {

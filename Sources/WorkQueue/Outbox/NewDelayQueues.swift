@@ -8,8 +8,8 @@ internal import SystemSupport
 /// head of a queue expires, so the message also blocks all later messages for good.
 ///
 /// The cure is to give a message its delay as the property `expiration`, which the broker removes when it dead-letters
-/// the message. But a program that moves the message by hand keeps the property, as `move` and `retry` do up to workq
-/// 2.1, and the task could then expire in its work queue. So only the messages of the first few seconds get the property.
+/// the message. But a program that moves the message by hand keeps the property, and the task could then expire in its
+/// work queue. So only the messages of the first few seconds get the property.
 ///
 /// This is a class that is created on demand, like the cache of `KnownQueues`.
 final class NewDelayQueues {

@@ -1,6 +1,6 @@
 internal import SystemSupport
 
-/// An empty queue by which workers of earlier versions have recorded a work queue, in place of the `QueueRegistry`.
+/// An empty queue that records a work queue in the first format of the list of queues, which preceded the `QueueRegistry`.
 ///
 /// The queue's name is the name of the work queue, `.worker.0`, and then in hexadecimal the first retry delay, the
 /// longest retry delay, and the name of the failed queue unless that is the default name.

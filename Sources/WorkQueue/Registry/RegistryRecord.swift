@@ -2,9 +2,8 @@ internal import AMQP
 
 /// One message in the stream of the `QueueRegistry`.
 ///
-/// workq 2.0 reads the same stream. It takes an object with the key `queue` for a queue with failures if the object
-/// also has `name`, and otherwise for a removal. So `workQueue` has a key of its own, which 2.0 ignores. So has
-/// `delayQueue`, which workq ignores up to 2.4, whose `wait` would otherwise wait for the delayed tasks.
+/// The stream keeps the records of all releases, so their keys must not change. An object with the key `queue` is a queue
+/// with failures if the object also has `name`, and otherwise a removal. So each other kind of record has a key of its own.
 enum RegistryRecord: Hashable {
   /// This work queue exists.
   case workQueue(String)
@@ -12,7 +11,7 @@ enum RegistryRecord: Hashable {
   case relatedQueue(String, workQueue: String)
   /// This queue for `publish --delay` was created.
   case delayQueue(DelayQueue)
-  /// `QUEUE.failed` was created by its name; releases up to 2.8.0 ignore this record.
+  /// `QUEUE.failed` was created by its name.
   ///
   /// `relatedQueue` would list the work queue, and would subject it to `status --min-consumers` as a queue with failures.
   case createdFailedQueue(workQueue: String)

@@ -7,8 +7,8 @@ internal import SystemSupport
 ///    only records of created or deleted queues knows that these are new, and needs no permission to read.
 /// 2. A consumed queue that is not listed gets a record, unless `QueueLifetimeProbe` finds that it is temporary. Its
 ///    failed queue gets one, too, if it exists, because an import of definitions brings the queues but no records.
-/// 3. A missing registry is created only if there is a record for it. It begins with the queues that earlier versions
-///    have recorded.
+/// 3. A missing registry is created only if there is a record for it. It begins with the queues that any
+///    `LegacyRegistryQueue` records.
 final class RegistryUpdate {
   private enum Phase {
     case readingRegistry

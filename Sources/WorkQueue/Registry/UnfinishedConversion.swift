@@ -37,7 +37,7 @@ package struct UnfinishedConversion: Equatable {
     return declaration
   }
 
-  /// Returns `QUEUE.converting` as the recipes in the docs and workq up to 2.9.5 declare it.
+  /// Returns `QUEUE.converting` as the recipes declare it, and as an interrupted `--recreate` up to workq 2.9.5 has left it.
   private static func plainTemporaryDeclaration(for queue: String) -> Queue {
     // Under a policy with a length limit, the queue refuses tasks instead of dropping them. But a policy that also sets
     // `drop-head` overrides the argument, which `CountedMove` notices only after a loss.

@@ -5,9 +5,8 @@ package import SystemSupport
 /// The names of the files in a spool's directory, such as "01700000000000000000.tasks2" for a segment.
 ///
 /// The number is the time of adding in nanoseconds, with leading zeros, so that names sort by age. The segments of
-/// workq 1.0 end with ".tasks". That version does not read files with other suffixes, but it respects their numbers and
-/// removes abandoned drafts. An earlier version of this format also put a tag for the tasks' destination into the name,
-/// as in "01700000000000000000.tasks-1f0a9b3c.tasks2".
+/// format 1 (workq 1.0) end with ".tasks". A segment of format 2 may also have a tag for the tasks' destination in its
+/// name, as in "01700000000000000000.tasks-1f0a9b3c.tasks2", which is read, but never written.
 enum SpoolName {
   /// The name of the file that a process locks with flock(2) to lock the spool.
   static let lock: String = "lock"

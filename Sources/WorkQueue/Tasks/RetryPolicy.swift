@@ -138,7 +138,7 @@ package struct RetryPolicy: Equatable, Sendable {
   ///
   /// These are the delays of `delay(afterAttempt:)`, followed by 1, 2 and 5 times the powers of ten in seconds for
   /// commands that request more. `status`, `failed` and `purge` derive the names of the retry queues from them. A task
-  /// that waits with another delay, for example one from an earlier version, is still retried, but is not found that
+  /// that waits with another delay, for example under other options, is still retried, but is not found that
   /// way.
   package var possibleDelays: [Duration] {
     var delays = [delay(afterAttempt: 1)]

@@ -36,8 +36,6 @@ package struct DelayQueue: Hashable, Sendable {
   private static let earlierExpiryMargin: Duration = .seconds(14 * 86_400)
   /// For how long after its last tasks were due a weekly queue is still looked at, which allows for wrong clocks.
   private static let lookUpMargin: Duration = .seconds(7 * 86_400)
-  /// By how much the `x-expires` of a legacy queue for `--delay` exceeds its delay.
-  private static let legacyExpiryMargin: Duration = .seconds(3600)
   /// Delays are rounded up to a multiple of the longest of these steps that is at most 1 % of the delay.
   private static let roundingSteps: [Duration] = [
     .milliseconds(1), .milliseconds(10), .milliseconds(100), .seconds(1), .seconds(10), .seconds(60),
@@ -102,36 +100,30 @@ package struct DelayQueue: Hashable, Sendable {
     RelatedQueueNames(of: workQueue).delayQueue(for: purpose, milliseconds: delayMilliseconds, week: week)
   }
 
-  /// The name of workq 1.0's queue for the same delay.
+  /// The name of workq 1.0's queue for the same delay, which may still hold tasks, but is never created.
   package var legacyName: String {
     RelatedQueueNames(of: workQueue).legacyDelayQueue(for: purpose, milliseconds: legacyDelayMilliseconds)
   }
 
   /// The declaration as a quorum queue with the broker's delivery limit; without quorum queues, use its `asClassic` variant.
-  package var declaration: Queue {
-    makeDeclaration(
-      name: name, delayMilliseconds: delayMilliseconds, expiryMargin: week == nil ? nil : Self.expiryMargin)
-  }
+  package var declaration: Queue { makeDeclaration(expiryMargin: Self.expiryMargin) }
 
   /// Returns the declaration for a version of RabbitMQ, with no delivery limit for a weekly queue.
   ///
   /// On RabbitMQ 4.0 to 4.2, the 21st reading of a queue with the default limit dead-letters its tasks early. The broker
-  /// refuses a declare whose arguments differ from those of the queue, and names the first difference. Up to 2.4, workq
-  /// uses the queue only if that difference is `x-expires`, which the broker compares before `x-delivery-limit`. So the
-  /// expiry differs, too, and queues that never expire keep the default limit (`DelayQueueLimitTests`).
+  /// refuses a declare whose arguments differ from those of the queue, and names the first difference. `QueueSetup` uses
+  /// an existing queue only if that difference is `x-expires`, which the broker compares before `x-delivery-limit`. So
+  /// the expiry differs, too, and queues that never expire keep the default limit (`DelayQueueLimitTests`).
   package func declaration(on version: BrokerVersion?) -> Queue {
     guard week != nil, version?.hasDefaultDeliveryLimit == true else { return declaration }
-    var queue = makeDeclaration(
-      name: name, delayMilliseconds: delayMilliseconds, expiryMargin: Self.unlimitedExpiryMargin)
+    var queue = makeDeclaration(expiryMargin: Self.unlimitedExpiryMargin)
     queue.arguments["x-delivery-limit"] = .int64(-1)
     return queue
   }
 
   /// Returns all declarations with which any version of workq may have created the queue, the most likely one first.
   func knownDeclarations(on version: BrokerVersion?) -> [Queue] {
-    let earlier = makeDeclaration(
-      name: name, delayMilliseconds: delayMilliseconds,
-      expiryMargin: week == nil ? nil : Self.earlierExpiryMargin)
+    let earlier = makeDeclaration(expiryMargin: Self.earlierExpiryMargin)
     let quorumQueues = [declaration(on: version), declaration, earlier]
     return (quorumQueues + quorumQueues.map(\.asClassic)).reduce(into: []) {
       if !$0.contains($1) { $0.append($1) }
@@ -144,18 +136,8 @@ package struct DelayQueue: Hashable, Sendable {
     return week == nil && version.limitsNacksByDefault
   }
 
-  /// The declaration that workq 1.0 makes if classic is the default type.
-  ///
-  /// A legacy queue for `--delay` expires an hour plus its delay after the last declare.
-  var legacyDeclaration: Queue {
-    makeDeclaration(
-      name: legacyName, delayMilliseconds: legacyDelayMilliseconds,
-      expiryMargin: purpose == .delay ? Self.legacyExpiryMargin : nil
-    ).asClassic
-  }
-
-  /// Returns the declaration of a quorum delay queue, which never expires if `expiryMargin` is nil.
-  private func makeDeclaration(name: String, delayMilliseconds: Int64, expiryMargin: Duration?) -> Queue {
+  /// Returns the declaration of a quorum delay queue, which expires only if it is a weekly queue.
+  private func makeDeclaration(expiryMargin: Duration) -> Queue {
     var queue = Queue(
       name: name,
       arguments: [
@@ -168,7 +150,7 @@ package struct DelayQueue: Hashable, Sendable {
         // With any other overflow behaviour, the broker dead-letters at most once.
         "x-overflow": .text("reject-publish"),
       ])
-    if let expiryMargin {
+    if week != nil {
       let expiry = min(delayMilliseconds + expiryMargin.milliseconds, Self.maxDelay.milliseconds)
       queue.arguments["x-expires"] = .int64(expiry)
     }

@@ -6,23 +6,14 @@ internal import AMQP
 /// atoms that the broker never frees. One name is not enough, because clients that flush at the same time each need
 /// their own queue.
 struct FlushQueueNames {
-  /// The patterns of a name, in the order in which they are tried while the user lacks the permission to configure
-  /// them.
-  private enum NamePattern: Int {
-    case shared
-    /// A worker's permission for its retry queues covers this pattern.
-    case retryQueue
-    /// The permission for the retry queues of workq 1.0, which have no unit in their names, covers this pattern.
-    case legacyRetryQueue
-  }
-
   /// The number of flushes that can run at the same time in a virtual host.
   static let nameCount: Int = 16
 
   private let relatedNames: RelatedQueueNames
   private var number: Int
   private var remainingNameCount: Int = nameCount - 1
-  private var pattern: NamePattern = .shared
+  /// Whether the user may not configure the shared names, so that those of the permission for retry queues are tried.
+  private var areSharedNamesRefused: Bool = false
 
   init(workQueue: String, firstNumber: Int = .random(in: 0..<nameCount)) {
     relatedNames = RelatedQueueNames(of: workQueue)
@@ -31,19 +22,15 @@ struct FlushQueueNames {
 
   /// The name to try now.
   var current: String {
-    switch pattern {
-    case .shared: "workq.flush.\(number)"
-    case .retryQueue: relatedNames.flushQueue(number: number)
-    case .legacyRetryQueue: relatedNames.legacyFlushQueue(number: number)
-    }
+    areSharedNamesRefused ? relatedNames.flushQueue(number: number) : "workq.flush.\(number)"
   }
 
   /// Moves on to a name that the broker may accept although declaring `current` has failed.
   ///
   /// - Returns: Whether there is such a name.
   mutating func advance(after error: AMQPError) -> Bool {
-    if error.kind == .accessRefused, let nextPattern = NamePattern(rawValue: pattern.rawValue + 1) {
-      pattern = nextPattern
+    if error.kind == .accessRefused, !areSharedNamesRefused {
+      areSharedNamesRefused = true
       return true
     }
     // Another client has the queue (406), or is deleting the queue (404, 541).

@@ -46,7 +46,7 @@ package struct QueueFamily: Equatable, Sendable {
 
   /// The queue of RabbitMQ's tutorial, which commands use if no queue is named.
   package static var defaultWorkQueue: String { "task_queue" }
-  /// The earlier version of workq whose names for delay queues are also looked up.
+  /// The version of workq whose names for delay queues are also looked up, because such queues may still hold tasks.
   private static let legacyVersion: String = "1.0"
 
   package let workQueue: String
@@ -81,20 +81,6 @@ package struct QueueFamily: Equatable, Sendable {
       let retryQueue = DelayQueue.retry(of: workQueue, after: delay)
       return Self.members(named: [retryQueue.name, retryQueue.legacyName])
     }
-  }
-
-  /// Creates the set of queues for which a name from workq 1.0, such as `mail.retry.10000`, stands today.
-  ///
-  /// The members do not include the work queue. The result is nil if the name is not that of a delay queue of 1.0.
-  package init?(legacyName: String, now: Int) {
-    guard let legacyQueue = DelayQueue(legacyName: legacyName) else { return nil }
-    let delay = Duration.milliseconds(legacyQueue.delayMilliseconds)
-    let names =
-      legacyQueue.purpose == .retry
-      ? [legacyQueue.name, legacyName]
-      : Self.delayQueueNames(of: legacyQueue.workQueue, delay: delay, now: now)
-    self.init(workQueue: legacyQueue.workQueue, relatedNames: names)
-    members.removeFirst()
   }
 
   /// Adds `QUEUE.failed` to the members, but not to `knownNames`.

@@ -9,8 +9,6 @@ package import AMQP
 /// 2. A missing delay queue or failed queue is created as a quorum queue, whatever the type of the work queue is. It is
 ///    classic only if the broker refuses the type or an argument. A timeout or a lost majority is temporary, so the
 ///    next attempt declares the quorum queue again.
-/// 3. If the user lacks a permission for a delay queue's name, but has it for the name that workq 1.0 used, the queue
-///    with that legacy name is used.
 package final class QueueSetup {
   /// The queue to set up.
   ///
@@ -113,11 +111,6 @@ private struct SetupProcedure {
   typealias Step = QueueSetup.Step
   typealias ResolvedQueue = QueueSetup.ResolvedQueue
 
-  /// How long a legacy queue for `--delay` is used without declaring it again.
-  ///
-  /// Such a queue expires an hour after its last declaration, or later.
-  private static let legacyTimeToLive: Duration = .seconds(600)
-
   var target: QueueSetup.Target
   let serverVersion: String
   var unusedResponseErrors: ArraySlice<AMQPError?>
@@ -159,14 +152,10 @@ private struct SetupProcedure {
       resolved.isNew = true
       return resolved
     case .delayQueue(let queue):
-      do throws(Step) {
-        let exists = try checkExistence(of: queue.name)
-        var resolved = try declareQuorumOrClassic(queue.declaration(on: version), isNew: !exists)
-        resolved.isNew = !exists
-        return resolved
-      } catch .failed(let error) where error.kind == .accessRefused {
-        return try declareLegacy(queue, after: error)
-      }
+      let exists = try checkExistence(of: queue.name)
+      var resolved = try declareQuorumOrClassic(queue.declaration(on: version), isNew: !exists)
+      resolved.isNew = !exists
+      return resolved
     }
   }
 
@@ -271,14 +260,14 @@ private struct SetupProcedure {
   private func isUsable(despite error: AMQPError, isNew: Bool) -> Bool {
     if error.kind == .accessRefused { return !isNew }
     guard let mismatch = error.mismatch else { return false }
-    // A delay queue may differ only in its expiry, which is shorter if an earlier version of workq has declared it.
+    // A delay queue may differ only in its expiry, as the queues of `DelayQueue.knownDeclarations(on:)` do.
     if case .delayQueue = target {
       return mismatch.property == "x-expires" && mismatch.currentValue != "none"
     }
     return true
   }
 
-  /// Rewords the refusal of a delay queue that exists without arguments, as `publish --jsonl` of workq 2.6 creates it.
+  /// Rewords the refusal of a delay queue that exists without arguments, as a plain queue of that name does.
   private func explainingPlainQueue(_ error: AMQPError) -> AMQPError {
     guard let mismatch = error.mismatch, mismatch.currentValue == "none",
       ["x-expires", "x-message-ttl", "x-dead-letter-exchange"].contains(mismatch.property),
@@ -286,22 +275,6 @@ private struct SetupProcedure {
     else { return error }
     let detail = "'\(queue.name)' has no \(mismatch.property), so its tasks may never become due"
     return AMQPError(error.kind, operation: error.operation, detail: detail, reason: .plainDelayQueue)
-  }
-
-  /// Declares a delay queue as workq 1.0 does, after the broker has refused access to the current name.
-  private mutating func declareLegacy(
-    _ queue: DelayQueue, after accessError: AMQPError
-  ) throws(Step) -> ResolvedQueue {
-    // Any other error of the passive declare is repeated by the declare that follows.
-    let isNew = try perform(.declarePassive(queue.legacyName))?.kind == .notFound
-    if let legacyError = try perform(.declare(queue.legacyDeclaration)) {
-      throw .failed(legacyError.isTransient ? legacyError : accessError)
-    }
-    return ResolvedQueue(
-      name: queue.legacyName,
-      event: .fellBackToLegacyName(
-        queue: queue.name, legacyName: queue.legacyName, reason: accessError.detail),
-      timeToLive: queue.purpose == .delay ? Self.legacyTimeToLive : nil, isNew: isNew)
   }
 }
 

@@ -8,14 +8,11 @@ package enum QueueSetupEvent: Equatable, Sendable {
   case fellBackToClassic(queue: String, reason: String)
   /// The broker is not RabbitMQ, so it may ignore the arguments of a quorum queue although it has accepted them.
   case mayIgnoreQuorumArguments(queue: String, serverVersion: String)
-  /// The user may not configure the queue, so the queue with the name that workq 1.0 gave it is used.
-  case fellBackToLegacyName(queue: String, legacyName: String, reason: String)
 
   /// A kind of event that is reported only once, for however many queues it occurs.
   enum Warning {
     case classicFallback
     case ignoredQuorumArguments
-    case legacyNameFallback
   }
 
   /// The warning that this event gives, or nil if the event is reported each time.
@@ -24,7 +21,6 @@ package enum QueueSetupEvent: Equatable, Sendable {
     case .created: nil
     case .fellBackToClassic: .classicFallback
     case .mayIgnoreQuorumArguments: .ignoredQuorumArguments
-    case .fellBackToLegacyName: .legacyNameFallback
     }
   }
 }

@@ -78,10 +78,7 @@ package struct RelatedQueueNames: Equatable, Sendable {
   /// Returns a name for a `DefinitionFlush` that the permission for retry queues covers.
   ///
   /// No real retry delay has a leading zero.
-  func flushQueue(number: Int) -> String { legacyFlushQueue(number: number) + "ms" }
-
-  /// Returns a name for a `DefinitionFlush` that the permission for the retry queues of workq 1.0 covers.
-  func legacyFlushQueue(number: Int) -> String { "\(workQueue).retry.0\(number)" }
+  func flushQueue(number: Int) -> String { "\(workQueue).retry.0\(number)ms" }
 
   // MARK: Recognising names
 
@@ -102,7 +99,7 @@ package struct RelatedQueueNames: Equatable, Sendable {
   /// Returns whether a name is that of a retry queue, a delay queue or a `failedQueue`.
   package static func isRelatedQueue(_ name: String) -> Bool { workQueue(of: name) != name }
 
-  /// Returns whether `makeRandomName()` can return this name, which has the same form since workq 2.0.
+  /// Returns whether `makeRandomName()` can return this name.
   static func isRandomName(_ name: String) -> Bool {
     let digits = name.utf8.suffix(randomDigitCount)
     let beginning = name.utf8.dropLast(randomDigitCount)

@@ -141,7 +141,7 @@ enum OptionValue {
   /// Returns the setter for an option whose value is a path.
   ///
   /// The path is used byte for byte, except that a leading `~` is the home directory. If a file exists at the
-  /// literal path, that file is used, as in workq 1.0.
+  /// literal path, that file is used, as it would be by any other program.
   static func path(_ set: @escaping (inout Settings, FilePath) -> Void) -> Setter {
     { (settings, value) in
       let path = FilePath(bytes: value.octets)

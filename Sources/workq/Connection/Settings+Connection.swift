@@ -23,29 +23,6 @@ extension Settings {
     }
   }
 
-  /// Returns the queues that the operands name, or the configured work queue if there are no operands.
-  ///
-  /// An operand may be the name that workq 1.0 gave to a delay queue. That name is replaced by the existing queues that
-  /// hold such tasks now, in descending order of their ready counts. Only in this case does the method connect to the
-  /// broker.
-  func resolveQueueNames(_ operands: [String]? = nil) throws -> [String] {
-    let names = try connection.queueNames(operands ?? self.operands)
-    let families = names.map { QueueFamily(legacyName: $0, now: WallClock.secondsSince1970) }
-    guard families.contains(where: { $0 != nil }) else { return names }
-    var resolvedNames: [String] = []
-    try withConnection(for: "status") { connection, console in
-      // The closure runs again if the broker fails and there is another broker to try.
-      resolvedNames = []
-      for (name, family) in zip(names, families) {
-        let statuses = try family?.members.compactMap { try connection.status(ofQueue: $0.name) } ?? []
-        let queues = statuses.sorted { $0.readyCount > $1.readyCount }.map(\.name)
-        if !queues.isEmpty, queues != [name] { console.debug("'\(name)' is now '\(queues[0])'") }
-        resolvedNames += queues.isEmpty ? [name] : queues
-      }
-    }
-    return resolvedNames
-  }
-
   /// Connects, beginning at the broker that this process has reached last, runs `body`, and closes the connection.
   ///
   /// After a transient error, `body` runs again on the next broker if `isRepeatable` is true. That expression is

@@ -23,17 +23,6 @@ struct JSONObject: JSONRepresentable, ExpressibleByDictionaryLiteral {
     }
   }
 
-  /// Returns the object with the keys of workq 1.0 added beside the current keys.
-  func addingLegacyKeys(of source: LegacyJSONNames.Source) -> JSONObject {
-    var object = self
-    for key in LegacyJSONNames.keys where key.source == source {
-      if let value = values[key.currentKey.rawValue].flatMap(key.legacyValue) {
-        object.values[key.legacyName] = value
-      }
-    }
-    return object
-  }
-
   /// The object as JSON text, without a newline at the end.
   var serialized: String { String(decoding: json.encodedBytes, as: UTF8.self) }
 

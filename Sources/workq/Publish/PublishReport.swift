@@ -88,6 +88,6 @@ struct PublishReport {
       .routingKey: goesToQueue ? nil : routingKey,
       .messageID: message?.properties.messageID, .bytes: message?.body.count, .error: error,
     ]
-    console.print(object.addingLegacyKeys(of: .publish))
+    console.print(object)
   }
 }

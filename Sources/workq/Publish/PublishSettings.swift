@@ -91,7 +91,7 @@ extension Settings {
 extension Publish {
   /// Refuses options that contradict each other, and adds warnings to `settings` about options that have no effect.
   ///
-  /// Options without an effect are not refused, because workq 1.0 accepts them.
+  /// Options without an effect are not refused, so that a script can give the same options to every call.
   static func validate(_ settings: inout Settings) throws(UsageError) {
     let publish = settings.publish
     try throwUsageError(

@@ -3,8 +3,8 @@ internal import SystemSupport
 
 /// The directories that the path of a spool stands for.
 ///
-/// A path that begins with `~` names a directory below the home directory. workq 1.0 takes the tilde
-/// literally, and stores tasks below a directory named `~`, so the tasks in that directory are sent, too.
+/// A path that begins with `~` names a directory below the home directory. A spool of workq 1.0 is below
+/// a directory whose name is literally `~`, so the tasks in that directory are sent, too.
 struct SpoolLocation {
   /// The directory in which new tasks are stored.
   let directory: FilePath

@@ -11,7 +11,7 @@ struct Purge {
   private var hasFilter: Bool { !settings.filter.includesAll }
 
   func run(with browser: ReportingBrowser) throws {
-    let names = try settings.resolveQueueNames()
+    let names = try settings.connection.queueNames(settings.operands)
     guard !purgeSettings.asksFirst || Console.canPrompt else {
       throw Failure(
         .usage,

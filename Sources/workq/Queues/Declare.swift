@@ -85,7 +85,7 @@ struct Declare {
     let queue: Queue? = try declareQueue(name, isNew: isNew, on: &connection)
     if isNew, queueSettings.isWorthListing { registryWriter.registerCreatedQueue(name) }
     if let delayQueue = DelayQueue(name: name) {
-      // An existing queue is registered, too, because its creator may have been an earlier version.
+      // An existing queue is registered, too, because an import of definitions brings the queue but no record.
       if delayQueue.purpose == .delay { registryWriter.registerDelayQueue(delayQueue) }
     } else if let queue {
       let newDeadLetterQueue: String? = try declareDeadLetterQueue(

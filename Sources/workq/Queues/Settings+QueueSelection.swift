@@ -66,7 +66,7 @@ extension Settings {
   func selectQueues(on connection: Connection, console: Console, includingListedDelays: Bool = false) throws
     -> QueueSelection
   {
-    let names = try resolveWorkQueueNames()
+    let names = try workQueueNames()
     let snapshot = try readRegistry(on: connection, console: console)
     let registry = snapshot.contents ?? RegistryContents()
     return QueueSelection(
@@ -75,10 +75,8 @@ extension Settings {
   }
 
   /// Returns the named work queues, or only the default queue if all queues are selected.
-  ///
-  /// This method connects to the broker if an operand names a delay queue in the way that workq 1.0 does.
-  func resolveWorkQueueNames() throws -> [String] {
-    try targetsAllQueues ? [ConnectionSettings.defaultQueue] : resolveQueueNames()
+  func workQueueNames() throws -> [String] {
+    try targetsAllQueues ? [ConnectionSettings.defaultQueue] : connection.queueNames(operands)
   }
 
   /// Returns the families of these work queues, followed by the registry's other families if all queues are selected.

@@ -41,7 +41,7 @@ struct Status {
       conversions = try UnfinishedConversion.find(
         in: selection.families, registry: selection.contents, on: &connection)
     }
-    let names = try settings.resolveWorkQueueNames()
+    let names = try settings.workQueueNames()
     var reader = QueueStatusReader(families: selection.families, reportsAccessErrors: showsSummary)
     var summary = StatusSummary(settings: settings)
     var workerConnection: Connection?
@@ -145,7 +145,9 @@ struct Status {
         selection.families[index].addGuessedFailedQueue()
       }
     } else {
-      let families = try settings.resolveQueueNames().map { settings.queueFamily.family(of: $0) }
+      let families = try settings.connection.queueNames(settings.operands).map {
+        settings.queueFamily.family(of: $0)
+      }
       selection = QueueSelection(families: families, contents: nil, lacksRegistry: false)
     }
     selection.families = selection.families.map {
@@ -253,12 +255,11 @@ extension QueueSnapshot {
 
   /// The object that `status --json` prints for the queue, with the current time.
   var statusJSON: JSONObject {
-    let object: JSONObject = [
+    [
       .time: WallClock.iso8601, .queue: member.name, .exists: !isMissing, .role: member.role.rawValue,
       .waiting: status?.readyCount, .consumers: status?.consumerCount, .delaySeconds: member.delay,
       .error: error?.detail,
     ]
-    return object.addingLegacyKeys(of: .status)
   }
 }
 

@@ -21,7 +21,7 @@ struct ThresholdCheck {
   private let failedQueues: Set<String>
   /// The work queues that are selected only because the registry lists them, and that have had no failure.
   ///
-  /// `--min-consumers` leaves these out. workq 2.0 did not list them, and many have a worker only at times.
+  /// `--min-consumers` leaves these out, because many of them have a worker only at times.
   private let queuesWithoutFailures: Set<String>
 
   init(settings: Settings, selection: QueueSelection) {

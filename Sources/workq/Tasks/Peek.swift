@@ -24,7 +24,7 @@ struct Peek {
   private var console: Console { settings.output.console }
 
   func run() throws {
-    guard let queue = try settings.resolveQueueNames().first else { return }
+    let queue = try settings.connection.queueNames(settings.operands)[0]
     var bufferedConsole = settings.output.console.deferringOutput()
     try settings.withConnection(for: "peek", isRepeatable: !bufferedConsole.hasFlushed) {
       connection, console in

@@ -4,8 +4,7 @@ internal import WorkQueue
 extension QueueSetupEvent {
   /// Prints the event.
   ///
-  /// A missing permission is a warning, because an administrator can grant it. A fallback to a classic queue is only
-  /// printed with `--verbose`.
+  /// A fallback to a classic queue is only printed with `--verbose`.
   func report(to console: Console) {
     let risk = "a task is lost if its work queue is full, missing or unavailable when its delay ends"
     switch self {
@@ -21,10 +20,6 @@ extension QueueSetupEvent {
         "cannot declare '\(queue)' as a quorum queue: \(reason); using a classic queue, so \(risk)")
     case .mayIgnoreQuorumArguments(let queue, let serverVersion):
       console.warning("\(serverVersion) may not treat '\(queue)' as a quorum queue; then \(risk)")
-    case .fellBackToLegacyName(let queue, let legacyName, let reason):
-      console.warning(
-        "cannot declare queue '\(queue)': \(reason); using '\(legacyName)' instead, so \(risk) "
-          + "(to avoid this, grant permission to configure and read '\(queue)')")
     }
   }
 }

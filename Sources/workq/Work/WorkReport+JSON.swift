@@ -115,8 +115,6 @@ extension WorkReport {
       [.event: "classic_waiting_queue", .waitingQueue: name, .error: reason]
     case .queueSetup(.mayIgnoreQuorumArguments(let name, let serverVersion)):
       [.event: "classic_waiting_queue", .waitingQueue: name, .error: "\(serverVersion) may ignore the type"]
-    case .queueSetup(.fellBackToLegacyName(_, let legacyName, let reason)):
-      [.event: "former_waiting_queue", .waitingQueue: legacyName, .error: reason]
     case .unlimitedRequeues: [.event: "unlimited_requeues"]
     case .consumerTimeoutTooShort(_, let required, _): [.event: "timeout_too_short", .seconds: required]
     case .commandAvailable: [.event: "command_available"]

@@ -84,14 +84,12 @@ struct WorkReport {
           capturedOutput.move(to: &object)
         }
       }
-      LegacyJSONNames.currentAndLegacyEvents(for: object).forEach(console.print)
+      console.print(object)
     }
     let urgentMessage = lossReport.record(event) ?? suspensionText(for: event)
     if output.logsJSON {
       let isLogged = !console.isQuiet || urgentMessage != nil
-      if isLogged, let object = jsonObject(for: event) {
-        LegacyJSONNames.currentAndLegacyEvents(for: object).forEach(console.logJSON)
-      }
+      if isLogged, let object = jsonObject(for: event) { console.logJSON(object) }
     }
     if isSimulated { reportTutorial(event) }
     if !output.logsJSON {

@@ -129,7 +129,6 @@ import WorkQueue
     try expect(CommandLines.settings(["publish", "-q=", "x"]).connection.queue, equals: "")
   }
 
-  /// workq 1.0 accepted the values of `--watch` and `--dead-letter` as separate arguments.
   @Test func `accepts an optional value after =, and separately only for --watch and --dead-letter`() throws {
     let bare = try CommandLines.settings(["publish", "--spool", "x"])
     #expect(bare.publish.spool == SpoolSettings(isEnabled: true))

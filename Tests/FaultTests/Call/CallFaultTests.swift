@@ -53,7 +53,7 @@ import Testing
 
   @Test func `ten thousand calls can be in flight`() throws {
     let queue = freshQueue()
-    let script = #"while read -r x; do echo '{"status":0,"reply":"'$x'"}' >&3; done"#
+    let script = #"while read -r x; do echo '{"exit_status":0,"body":"'$x'"}' >&3; done"#
     let options = ["--reply", "--quiet", "--resident=lines", "--window", "1000", "--prefetch", "2000"]
     let service = try worker(queue, options, script: script).start()
     defer { service.signal(SIGKILL) }

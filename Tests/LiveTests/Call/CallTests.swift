@@ -189,7 +189,7 @@ import Testing
     let batch = freshQueue()
     let echo = #"""
       while read -r x; do
-        [ "$x" != bad ] && echo '{"status":0,"reply":"<'"$x"'>"}' >&3 || echo '{"status":65,"reason":"not good"}' >&3
+        [ "$x" != bad ] && echo '{"exit_status":0,"body":"<'"$x"'>"}' >&3 || echo '{"exit_status":65,"error":"not good"}' >&3
       done
       """#
     let services = try [

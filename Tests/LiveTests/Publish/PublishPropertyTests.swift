@@ -93,12 +93,11 @@ import Testing
     #expect(
       publish.outputLines.dropLast().sorted() == [
         #"{"bytes":10,"error":"unroutable: NO_ROUTE","event":"failed","exchange":"amq.direct","#
-          + #""message_id":"m4","reason":"unroutable: NO_ROUTE","record":4,"routing_key":"k","status":"failed"}"#,
-        #"{"bytes":4,"event":"published","message_id":"m1","queue":"\#(queue)","record":1,"status":"published"}"#,
+          + #""message_id":"m4","record":4,"routing_key":"k"}"#,
+        #"{"bytes":4,"event":"published","message_id":"m1","queue":"\#(queue)","record":1}"#,
         #"{"bytes":7,"error":"the queue is full or temporarily unavailable","event":"failed","#
-          + #""message_id":"m3","queue":"\#(full)","reason":"the queue is full or temporarily unavailable","#
-          + #""record":3,"status":"failed"}"#,
-        #"{"error":"it is not a JSON object","event":"failed","reason":"it is not a JSON object","record":2,"status":"failed"}"#,
+          + #""message_id":"m3","queue":"\#(full)","record":3}"#,
+        #"{"error":"it is not a JSON object","event":"failed","record":2}"#,
       ])
     #expect(publish.error.containsWhole("1 published, 3 not"))
     #expect(publish.error.contains("record 2 (it is not a JSON object)"))

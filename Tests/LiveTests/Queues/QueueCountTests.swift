@@ -69,7 +69,7 @@ import Testing
   }
 
   /// From RabbitMQ 4.2.6 on, a passive declare of a missing queue needs a permission for its name.
-  @Test(.everyVersion) func `status, purge and publish need permissions for the names of 2.0 only`() throws {
+  @Test(.everyVersion) func `status, purge and publish need no permission for the names of 1.0`() throws {
     let queue = freshQueue()
     let names = #"^\#(queue)(\.failed|\.retry\.[0-9]+ms|\.delay\.[0-9]+ms(\.[0-9]{4}w[0-9]{2})?)?$"#
     try Broker.shared.addUser(

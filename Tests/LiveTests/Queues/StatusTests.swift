@@ -156,7 +156,7 @@ import Testing
     #expect(
       lines.map { $0.replacing(time, with: "TIME") } == [
         #"{"consumers":1,"exists":true,"queue":"\#(queue)","role":"work",TIME,"waiting":0}"#,
-        #"{"consumers":0,"delay_ms":10000,"delay_seconds":10,"exists":true,"queue":"\#(retry)","role":"retry",TIME,"waiting":0}"#,
+        #"{"consumers":0,"delay_seconds":10,"exists":true,"queue":"\#(retry)","role":"retry",TIME,"waiting":0}"#,
       ])
   }
 

@@ -24,18 +24,16 @@ import Testing
     try waitUntil("the tasks are waiting") { try waiting(in: queue) == count }
   }
 
-  @Test func `a name of 1.0 stands for both of its queues, but not for a move between them`() throws {
+  @Test func `a name of 1.0 stands only for the queue with that name`() throws {
     let queue = try emptyQueue()
     let old = "\(queue).retry.10000"
     let new = "\(queue).retry.10000ms"
-    try publish(["task"], to: new)
-    let same = try Program.workq("move", old, new).run()
-    #expect(same.status == 64, "\(same.error)")
-    #expect(same.error.contains("from and to are the same queue"), "\(same.error)")
-    try publish(["task"], to: old)
-    let result = try Program.workq("move", "-c", "1", old, queue).run()
-    #expect(result.outputLines.count == 1, "\(result.output)\(result.error)")
-    try expectWaiting(in: queue, equals: 1)
+    try publish(["new"], to: new)
+    try expect(Program.workq("move", old, queue).run().status, equals: 78)
+    try publish(["old"], to: old)
+    try Program.workq("move", old, queue).succeed()
+    try expect(drain(queue).map(\.text), equals: ["old"])
+    try expectWaiting(in: new, equals: 1)
   }
 
   @Test(.everyVersion, arguments: [("quorum", "classic"), ("classic", "quorum")])

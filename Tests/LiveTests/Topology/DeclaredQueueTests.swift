@@ -81,17 +81,20 @@ import Testing
     return Broker.shared.with(url: "amqp://\(name):secret@127.0.0.1:\(Broker.shared.port)/%2f")
   }
 
-  @Test func `uses the queue names of workq 1 and reports it once when permissions allow no others`() throws {
+  @Test(.everyVersion)
+  func `without the permission for a delay queue, its name is reported and no task is lost`() throws {
     let user = try user(#"^\#(queue)(\.failed|\.(retry|delay)\.[0-9]+)?$"#)
-    let publish = try Program.workq("publish", "--lines", "--delay", "300ms", "-q", queue).at(user)
-      .run(input: Array("1\n2\n".utf8))
-    #expect(publish.status == 0, "\(publish.error)")
-    #expect(publish.error.ranges(of: "using '\(queue).delay.300' instead").count == 1)
-    let options = ["--count", "4", "--max-attempts", "2", "--retry-delay", "300ms"]
-    let work = try worker(queue, options, script: "exit 1").at(user).run()
-    #expect(work.error.containsWhole("0 done, 2 parked; "), "\(work.error)")
-    #expect(work.error.ranges(of: "using '\(queue).retry.300' instead").count == 1)
-    #expect(work.error.contains("grant permission to configure and read '\(queue).retry.300ms'"))
+    let delayed = try Program.workq("publish", "--delay", "300ms", "-q", queue, "task").at(user).run()
+    #expect(delayed.status == 77, "\(delayed.error)")
+    #expect(delayed.error.contains("'\(queue).delay.300ms."), "\(delayed.error)")
+    try Program.workq("publish", "-q", queue, "task").at(user).succeed()
+    let worker = try worker(queue, ["--retry-delay", "300ms"], script: "exit 1").at(user).start()
+    try worker.waitForError("'\(queue).retry.300ms'")
+    worker.signal(SIGTERM)
+    _ = try worker.end()
+    try expectWaiting(in: queue, equals: 1)
+    try expect(
+      Broker.shared.queues().filter { $0.hasPrefix("\(queue).") && $0.hasSuffix(".300") }, equals: [])
   }
 
   /// The pattern is the one in the manual.
@@ -106,7 +109,6 @@ import Testing
     let options = ["--count", "2", "--max-attempts", "2", "--retry-delay", "300ms"]
     let work = try worker(queue, options, script: "exit 1").at(user).run()
     #expect(work.error.containsWhole("0 done, 1 parked; "), "\(work.error)")
-    #expect(!work.error.contains("workq 1.0"), "\(work.error)")
   }
 
   // MARK: Status

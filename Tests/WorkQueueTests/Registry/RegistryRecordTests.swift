@@ -5,7 +5,7 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct RegistryRecordTests {
-  /// workq 2.0 would misread a new form that had the key `queue`, and workq 2.4 also one with `work_queue`.
+  /// These are the forms in which released versions have stored the records.
   @Test(arguments: [
     (RegistryRecord.workQueue("mail"), #"{"work_queue":"mail"}"#),
     (.relatedQueue("bad", workQueue: "mail"), #"{"name":"bad","queue":"mail"}"#),

@@ -92,19 +92,6 @@ enum LegacySpool {
     try expect(envelopes(spool), equals: [LegacySpool.envelopes[2], task("new")])
   }
 
-  /// workq 1.0 treats names like "01700000000000000000.tasks" as its segments, and sets unreadable segments aside.
-  @Test func `writes no file name that version 1 treats as its own segment`() throws {
-    let spool = try Spool(directory: directory)
-    let legacySegments = try spool.segments()
-    try spool.replace(legacySegments[0], with: [task("rest")])
-    try spool.add([task("new")])
-    let names = try scratch.names(in: "spool").filter { !legacySegments.contains($0) }
-    #expect(names.count == 3)
-    for name in names { #expect(name.wholeMatch(of: /[0-9]{20}\.tasks/) == nil, "\(name)") }
-    // workq 1.0 considers the numbers of our segments, so that its next segment sorts after them.
-    for name in names where name != "lock" { #expect(name.hasPrefix("\(name.prefix(20)).tasks")) }
-  }
-
   @Test func `detects every changed byte and every truncation of a version 1 segment`() throws {
     let spool = try Spool(directory: directory)
     for segment in try spool.segments() {

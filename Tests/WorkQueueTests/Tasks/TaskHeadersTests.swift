@@ -81,7 +81,7 @@ import Testing
     #expect(copy.properties.expiration == nil)
   }
 
-  /// The digest is that of workq 2.9.3, whose workers must understand the claims of later releases.
+  /// The digest is that of the latest release, whose workers must understand the claims of this version.
   @Test func `a replacement keeps the delivery time, so that a claim still matches it`() {
     let original = delivery(headers: [TaskHeaders.deliveryTime: .int64(1000), "z": .text("last")]) {
       $0.messageID = "id"

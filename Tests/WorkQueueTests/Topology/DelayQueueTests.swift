@@ -82,20 +82,6 @@ import Testing
     #expect(queue.legacyName == "q.delay.\(delay)")
   }
 
-  @Test func `the queues of version 1 have the names and arguments of version 1`() {
-    let retry = DelayQueue.retry(of: "q", after: .seconds(10)).legacyDeclaration
-    #expect(retry.name == "q.retry.10000")
-    #expect(retry.arguments["x-expires"] == nil)
-    let delay = DelayQueue.delay(of: "q", by: .seconds(90), in: week).legacyDeclaration
-    #expect(delay.name == "q.delay.90000")
-    #expect(
-      delay.arguments == [
-        "x-message-ttl": .int64(90_000), "x-dead-letter-exchange": .text(""),
-        "x-dead-letter-routing-key": .text("q"), "x-queue-type": .text("classic"),
-        "x-expires": .int64(90_000 + 3_600_000),
-      ])
-  }
-
   @Test func `disables the delivery limit of a failed queue from RabbitMQ 4 on, and not before`() {
     func limit(_ version: BrokerVersion?) -> FieldValue? {
       QueueSetup.failedQueueDeclaration("q.failed", version: version).arguments["x-delivery-limit"]

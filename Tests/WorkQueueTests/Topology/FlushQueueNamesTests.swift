@@ -28,9 +28,6 @@ import Testing
     expect(names.advance(after: forbidden), equals: true)
     #expect(names.current == "mail.retry.03ms")
     #expect(DelayQueue(name: names.current) == nil)
-    expect(names.advance(after: forbidden), equals: true)
-    #expect(names.current == "mail.retry.03")
-    #expect(DelayQueue(legacyName: names.current) == nil)
     expect(names.advance(after: forbidden), equals: false)
   }
 

@@ -80,24 +80,12 @@ import Testing
     try expect(setUp(target, [nil, nil], &queues, on: "LavinMQ 2.4.0").events, equals: [])
   }
 
-  @Test func `uses the queue name of version 1 when the user lacks permission for the new name`() throws {
+  @Test func `tries no other name when the user lacks the permission for a delay queue`() throws {
     for responses in [[error(.accessRefused, "no")], [missing, error(.accessRefused, "no")]] {
       var queues = KnownQueues()
-      let setup = try setUp(target, responses + [missing, nil], &queues)
-      #expect(setup.requests.last == .declare(retryQueue.legacyDeclaration))
-      #expect(
-        setup.events == [
-          .fellBackToLegacyName(queue: "q.retry.10000ms", legacyName: "q.retry.10000", reason: "no")
-        ])
-      #expect(queues.cachedResult(for: target) == .success("q.retry.10000"))
+      _ = try setUp(target, responses, &queues)
+      #expect(queues.cachedResult(for: target) == .failure(error(.accessRefused, "no")))
     }
-  }
-
-  @Test func `reports the first refusal when the broker refuses both queue names`() throws {
-    var queues = KnownQueues()
-    _ = try setUp(
-      target, [error(.accessRefused, "first"), missing, error(.accessRefused, "second")], &queues)
-    #expect(queues.cachedResult(for: target) == .failure(error(.accessRefused, "first")))
   }
 
   @Test func `declares a quorum queue again when the first attempt failed with a temporary error`() throws {
@@ -120,14 +108,12 @@ import Testing
   }
 
   @Test func `a queue for tasks is new exactly if it was missing`() throws {
-    let forbidden = error(.accessRefused)
     let cases: [(QueueSetup.Target, responses: [AMQPError?], isNew: Bool)] = [
       (.queue("q"), [nil], false), (.queue("q"), [missing, nil], true),
       (.queue("q"), [missing, mismatch("x-queue-type")], true),
       (.failedQueue("f"), [nil], false), (.failedQueue("f"), [missing, nil], true),
       (target, [nil, nil], false), (target, [missing, nil], true),
       (target, [missing, error(.unsupported), nil], true),
-      (target, [forbidden, nil, nil], false), (target, [forbidden, missing, nil], true),
     ]
     for (target, responses, isNew) in cases {
       var queues = KnownQueues()

@@ -16,7 +16,6 @@ import Testing
     #expect(names.tokenQueue(periodMilliseconds: 5, digest: "ab", pair: 2) == "mail.once.5ms.ab.2")
     #expect(names.lockQueue(periodMilliseconds: 5, digest: "ab", pair: 2) == "mail.once.5ms.ab.2.lock")
     #expect(names.flushQueue(number: 3) == "mail.retry.03ms")
-    #expect(names.legacyFlushQueue(number: 3) == "mail.retry.03")
   }
 
   @Test(arguments: [

@@ -3,8 +3,7 @@ internal import SystemSupport
 /// One line that a command has written to its `ResultChannel`, with the result or the progress of a task.
 ///
 /// A result is `[#TASK ]STATUS[ retry-in=DURATION][ REASON…]`, or a JSON object with `exit_status` and any of `task`,
-/// `retry_in_seconds`, `error` and `body` (or `body_base64`). The keys `status`, `retry_in`, `reason` and `reply` are
-/// aliases of `exit_status`, `retry_in_seconds`, `error` and `body`.
+/// `retry_in_seconds`, `error` and `body` (or `body_base64`).
 ///
 /// The progress of a running task is `[#TASK ]progress=TEXT`, or an object with `progress` and optionally `task`.
 struct ResultLine: Equatable {
@@ -79,9 +78,7 @@ extension ResultLine {
 
   private init?(jsonLine line: ArraySlice<UInt8>) {
     guard case .object(var members)? = try? JSONParser.parse(Array(line)) else { return nil }
-    // If an object has both keys, `status` stays in `members`, and is rejected below as an unknown key.
-    var statusValue = members.removeValue(forKey: "exit_status")
-    if statusValue == nil { statusValue = members.removeValue(forKey: "status") }
+    let statusValue = members.removeValue(forKey: "exit_status")
     if statusValue == nil, let progress = members["progress"] {
       self.init(progress: Self.sanitised(Self.bytes(of: progress)[...], upTo: Self.maxProgressLength))
       if case .integer(let number)? = members["task"] { taskNumber = Int(number) }
@@ -95,13 +92,12 @@ extension ResultLine {
       switch (key, value) {
       case (_, .null): break
       case ("task", .integer(let number)) where number > 0: taskNumber = Int(number)
-      case ("error", .text(let text)), ("reason", .text(let text)):
-        reason = Self.parseReason(Array(text.utf8)[...])
-      case ("body", .text(let text)), ("reply", .text(let text)): output = Array(text.utf8)
-      case ("body_base64", .text(let text)), ("reply_base64", .text(let text)):
+      case ("error", .text(let text)): reason = Self.parseReason(Array(text.utf8)[...])
+      case ("body", .text(let text)): output = Array(text.utf8)
+      case ("body_base64", .text(let text)):
         guard let bytes = Base64.decoded(text) else { return nil }
         output = bytes
-      case ("retry_in_seconds", _), ("retry_in", _):
+      case ("retry_in_seconds", _):
         let text = String(decoding: Self.bytes(of: value), as: UTF8.self)
         guard let delay = Duration(argument: text) else { return nil }
         retryDelay = delay

@@ -182,7 +182,7 @@ import Testing
     }
     #expect(
       events.map { $0["event"] as? String } == [
-        "consuming", "waiting", "started", "done", "started", "stopping", "failed", "stopped",
+        "consuming", "started", "done", "started", "stopping", "failed", "stopped",
       ])
     let failed = try #require(events.first { $0["event"] as? String == "failed" })
     #expect(failed["exit_status"] as? Int == 1)

@@ -140,8 +140,6 @@ import Testing
       .at(Broker.shared.with(url: url)).start()
     try worker.waitForError("ACCESS_REFUSED")
     try worker.waitForOutput("good\n")
-    // The name of workq 1.0 stays forbidden. The worker tries that name right after each refusal, and would use it if
-    // the permission arrived between the two declares.
     let retry = retryQueue(of: queue, after: .seconds(10))
     #expect(worker.error.contains("the copy of task 1 to '\(retry)'"), "\(worker.error)")
     try Broker.shared.setPermissions(of: user, configure: "^(\(queue)|\(retry))$")

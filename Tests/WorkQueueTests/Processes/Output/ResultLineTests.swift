@@ -31,17 +31,16 @@ import Testing
   @Test(arguments: [
     #"{"task":2,"exit_status":75,"error":"full","retry_in_seconds":1.5,"body":"é"}"#,
     #"{"task":2,"exit_status":75,"error":"full","retry_in_seconds":1.5,"body_base64":"w6k="}"#,
-    #"{"task":2,"status":75,"reason":"full","retry_in":"1.5s","reply":"é"}"#,
-    #"{"task":2,"status":75,"reason":"full","retry_in":1.5,"reply_base64":"w6k="}"#,
+    #"{"task":2,"exit_status":75,"error":"full","retry_in_seconds":"1.5s","body":"é"}"#,
   ])
-  func `reads an object with the keys of workq's JSON, or with the short ones`(text: String) {
+  func `reads an object with the keys of workq's JSON`(text: String) {
     let line = ResultLine(
       taskNumber: 2, exitStatus: 75, retryDelay: .milliseconds(1500), reason: "full", output: Array("é".utf8))
     #expect(read(text) == line)
   }
 
   @Test(arguments: [
-    #"{"exit_status":0,"status":0}"#, #"{"exit_status":256}"#, #"{"body":"a"}"#,
+    #"{"status":0}"#, #"{"exit_status":0,"reply":"a"}"#, #"{"exit_status":256}"#, #"{"body":"a"}"#,
     "", " ", " 0", "ok", "-1", "256", "1.0", "0x1", "#", "#1", "# 0", "#0 0", "#x 0", "#1 x", "0,", "١",
     "75 retry-in=", "75 retry-in=soon", "75 retry-in=-5", "99999999999999999999",
     "#99999999999999999999 0",
