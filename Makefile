@@ -177,8 +177,10 @@ completions: build-tests
 	$(BUILD)/debug/workq --generate-completion-script zsh >completions/_workq
 	$(BUILD)/debug/workq --generate-completion-script fish >completions/workq.fish
 
-bench: deps-bench release ## compare speed and memory with C, amqp-tools and pika (ROUNDS=, ONLY=, SCALE=)
-	@Tests/TestSupport/broker run Tests/Benchmarks/bench
+bench: RABBITMQ ?= 4.3
+bench: deps-bench release ## compare speed and memory with C, amqp-tools and pika (as root; RABBITMQ=4.3, ROUNDS=, ONLY=, SCALE=)
+	@Tests/Scripts/make-broker '$(RABBITMQ)' '$(CURDIR)/$(BROKERS)/$(RABBITMQ)'
+	@WORKQ_BROKER_ROOT='$(CURDIR)/$(BROKERS)/$(RABBITMQ)' Tests/TestSupport/broker run Tests/Benchmarks/bench
 
 soak: deps-bench release ## publish and run tasks for an hour over a failing network, and measure memory (MINUTES=)
 	@MINUTES=$(MINUTES) Tests/TestSupport/broker run Tests/Soak/soak

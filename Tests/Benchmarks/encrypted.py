@@ -17,7 +17,7 @@ def contests(scaled):
     return {
         "tls-one": one,
         "tls-lines": lambda: many(scaled(20_000), 16),
-        "tls-tasks-1": lambda: fake_tasks(1, scaled(4_000)),
+        "tls-tasks-1": lambda: fake_tasks(1, scaled(500)),
         "tls-tasks-100": lambda: fake_tasks(100, scaled(20_000)),
     }
 
@@ -69,7 +69,7 @@ def one():
             "amqp": milliseconds(
                 at.amqp("publish", "-p", "-r", theirs.name, "-b", "hello"), theirs.has_one_more, **to
             ),
-            "pika": milliseconds(pika("new_task", python.name, "classic", "hello"), python.has_one_more, **to),
+            "pika": milliseconds(pika("new_task", python.name, "existing", "hello"), python.has_one_more, **to),
             "limit": milliseconds(
                 limit("limit-publish", limits.name, 1), limits.has_one_more_already, stdin=lines(1, 16), **to
             ),
@@ -125,7 +125,7 @@ def fake_tasks(prefetch, count):
         {
             "workq": rate(ours),
             "limit": rate(lambda tasks: limit("limit-work", queue.name, tasks, prefetch, 1)),
-            "pika": rate(lambda tasks: pika("worker", queue.name, "classic", prefetch, tasks), count // 2),
+            "pika": rate(lambda tasks: pika("worker", queue.name, "existing", prefetch, tasks), count // 2),
         },
         [
             Claim(f"{what} / C limit acking each", "workq", "limit", at_least=TARGETS[prefetch], unit="/s"),

@@ -156,7 +156,7 @@ def one_by_python():
     return Contest(
         {
             "workq": milliseconds(workq("publish", "-q", ours.name, "hello"), ours.has_one_more_already),
-            "pika": milliseconds(pika("new_task", theirs.name, "classic", "hello"), theirs.has_one_more),
+            "pika": milliseconds(pika("new_task", theirs.name, "existing", "hello"), theirs.has_one_more),
             "limit": milliseconds(
                 limit("limit-publish", limits.name, 1), limits.has_one_more_already, stdin=lines(1, 16)
             ),

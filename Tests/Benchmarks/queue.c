@@ -1,6 +1,7 @@
 // What the benchmark asks of queues:
 //
-//   queue fresh QUEUE                                       make it anew: durable and empty
+//   queue version                                           print the broker's version
+//   queue delete QUEUE                                      delete it, if it exists
 //   queue wait QUEUE MESSAGES CONSUMERS SECONDS             wait until it has just so many of both
 //
 // The broker counts the messages that nobody holds; without a consumer these are all there are.
@@ -14,11 +15,13 @@ static double now(void) {
   return (double)time.tv_sec + (double)time.tv_nsec / 1e9;
 }
 
-static void make_anew(amqp_connection_state_t broker, const char *queue) {
-  amqp_queue_delete(broker, 1, amqp_cstring_bytes(queue), 0, 0);
-  check_reply(amqp_get_rpc_reply(broker), "delete the queue");
-  amqp_queue_declare(broker, 1, amqp_cstring_bytes(queue), 0, 1, 0, 0, amqp_empty_table);
-  check_reply(amqp_get_rpc_reply(broker), "declare the queue");
+static void print_version(amqp_connection_state_t broker) {
+  const amqp_table_t *properties = amqp_get_server_properties(broker);
+  for (int index = 0; index < properties->num_entries; index++) {
+    const amqp_table_entry_t *entry = &properties->entries[index];
+    if (entry->key.len == strlen("version") && memcmp(entry->key.bytes, "version", entry->key.len) == 0)
+      printf("%.*s\n", (int)entry->value.value.bytes.len, (const char *)entry->value.value.bytes.bytes);
+  }
 }
 
 static void wait_for(
@@ -43,10 +46,14 @@ static void wait_for(
 }
 
 int main(int count, char **words) {
-  if (count != 3 && count != 6) fail("usage", "queue fresh QUEUE | wait QUEUE MESSAGES CONSUMERS SECONDS");
+  if (count != 2 && count != 3 && count != 6)
+    fail("usage", "queue version | delete QUEUE | wait QUEUE MESSAGES CONSUMERS SECONDS");
   amqp_connection_state_t broker = connect_to_broker();
-  if (count == 3) {
-    make_anew(broker, words[2]);
+  if (count == 2) {
+    print_version(broker);
+  } else if (count == 3) {
+    amqp_queue_delete(broker, 1, amqp_cstring_bytes(words[2]), 0, 0);
+    check_reply(amqp_get_rpc_reply(broker), "delete the queue");
   } else {
     uint32_t messages = (uint32_t)strtoul(words[3], NULL, 10);
     wait_for(broker, words[2], messages, (uint32_t)strtoul(words[4], NULL, 10), strtod(words[5], NULL));

@@ -6,7 +6,7 @@ import platform
 import subprocess
 from datetime import datetime, timezone
 
-from stage import BUILD, HERE, REPOSITORY
+from stage import BUILD, HERE, REPOSITORY, limit
 
 COLUMNS = "{:<58} {:>11} {:>11}  {:>9} {:>15}  {:>9}  {}"
 
@@ -59,7 +59,7 @@ def circumstances():
         "versions": {
             "swift": output("swift", "--version").splitlines()[0],
             "rabbitmq-c": package("librabbitmq-dev"),
-            "RabbitMQ": package("rabbitmq-server"),
+            "RabbitMQ": output(*limit("queue", "version")),
             "amqp-tools": package("amqp-tools"),
             "pika": package("python3-pika"),
         },

@@ -44,7 +44,7 @@ def build_limits():
 
 def environment(url=None):
     """Nothing of the user's own settings, and the broker's address."""
-    foreign = {"WORKQ_URL", "WORKQ_QUEUE", "RABBITMQ_URL", "CLOUDAMQP_URL"}
+    foreign = {"WORKQ_URL", "WORKQ_QUEUE", "WORKQ_QUEUE_TYPE", "RABBITMQ_URL", "CLOUDAMQP_URL"}
     kept = {name: value for name, value in os.environ.items() if name not in foreign}
     return kept | {"AMQP_URL": url or os.environ["AMQP_URL"]}
 
@@ -156,14 +156,18 @@ def lines(count, size):
 
 
 class Queue:
-    """A queue whose contents the benchmark knows, or it fails; of the broker at `url`, or of the usual one."""
+    """A queue whose contents the benchmark knows, or it fails; of the broker at `url`, or of the usual one.
 
-    def __init__(self, name, url=None):
-        self.name, self.url = f"bench-{name}", url
+    `workq declare` creates the queue for all programs, so it is the default queue unless `options` state a type."""
+
+    def __init__(self, name, url=None, options=()):
+        self.name, self.url, self.options = f"bench-{name}", url, options
         self.empty()
 
     def empty(self):
-        run(limit("queue", "fresh", self.name), url=self.url)
+        run(limit("queue", "delete", self.name), url=self.url)
+        # Each new queue would add a record to the list of queues, which every worker reads at its start.
+        run(["/usr/bin/env", "WORKQ_QUEUE_LIST=off", *workq("declare", self.name, *self.options)], url=self.url)
 
     def fill(self, count, size=16):
         self.empty()

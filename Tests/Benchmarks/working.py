@@ -17,18 +17,19 @@ from stage import BUILD, Failed, Queue, amqp, has_ended, limit, lines, pika, run
 def contests(scaled):
     """By key; each is made, with its queues, when its turn has come."""
     return {
-        "tasks-1": lambda: fake_tasks(1, scaled(4_000)),
+        "tasks-1": lambda: fake_tasks(1, scaled(500)),
         "tasks-100": lambda: fake_tasks(100, scaled(20_000)),
-        "tasks-1000": lambda: fake_tasks(1000, scaled(40_000)),
+        "tasks-1000": lambda: fake_tasks(1000, scaled(20_000)),
         "counts": lambda: counts(scaled(5_000), scaled(1_000)),
-        "resident": lambda: resident(scaled(40_000), scaled(4_000), scaled(1_000)),
-        "batch": lambda: batches(scaled(40_000)),
+        "resident": lambda: resident(scaled(20_000), scaled(500), scaled(250)),
+        "batch": lambda: batches(scaled(20_000)),
         "cat": lambda: cat(scaled(250)),
-        "true": lambda: spawning(scaled(2_000)),
-        "beside-long": lambda: beside_long_task(scaled(2_000)),
+        "classic": lambda: beside_classic(scaled(250)),
+        "true": lambda: spawning(scaled(500)),
+        "beside-long": lambda: beside_long_task(scaled(500)),
         "large-prefetch": lambda: large_prefetch(50_000),
         "jobs": lambda: jobs(scaled(32)),
-        "awaited": lambda: awaited(scaled(100), scaled(2_000), scaled(20_000)),
+        "awaited": lambda: awaited(scaled(100), scaled(500), scaled(20_000)),
         "urgent": lambda: urgent(scaled(40)),
         "worker-memory": lambda: memory(scaled(100_000), scaled(1_000_000)),
         "idle": lambda: idling(scaled(60)),
@@ -87,7 +88,7 @@ def fake_tasks(prefetch, count):
         contestants["batch"] = rate(limits(prefetch // 2))
         claims.append(Claim("  … workq / C limit acking half of them at once", "workq", "batch", unit="/s"))
     if prefetch <= 100:
-        by_pika = rate(lambda tasks: pika("worker", queue.name, "classic", prefetch, tasks), count // 2)
+        by_pika = rate(lambda tasks: pika("worker", queue.name, "existing", prefetch, tasks), count // 2)
         contestants["pika"] = by_pika
         claims.append(
             Claim(f"{what} / pika's worker.py", "workq", "pika", at_least=target_for_pika, unit="/s")
@@ -171,7 +172,6 @@ def resident(many, single, spawned):
             Claim("  … in C / work -- cat", "c", "cat", at_least=30, unit="/s"),
             Claim("work --resident, in C / no command, prefetch 1", "c-1", "fake-1", at_least=0.7, unit="/s"),
         ],
-        times=2,
     )
 
 
@@ -207,29 +207,45 @@ def cat(count):
 
         return turn
 
-    def ahead(prefetch):
-        return lambda tasks: workq(
-            "work", "-q", queue.name, "--prefetch", prefetch, "--count", tasks, "--", "cat"
-        )
+    def ours(*options):
+        return rate(lambda tasks: workq("work", "-q", queue.name, *options, "--count", tasks, "--", "cat"))
 
     return Contest(
         {
-            "workq": rate(lambda tasks: workq("work", "-q", queue.name, "--count", tasks, "--", "cat")),
-            "two": rate(ahead(2)),
-            "ahead": rate(ahead(0)),
+            "workq": ours(),
+            "ten": ours("--prefetch", 10),
+            "ahead": ours("--prefetch", 0),
             "amqp": rate(lambda tasks: amqp("consume", "-q", queue.name, "-c", tasks, "cat")),
             "fair": rate(lambda tasks: amqp("consume", "-q", queue.name, "-p", 1, "-c", tasks, "cat")),
             "limit": rate(lambda tasks: limit("limit-work", queue.name, tasks, 1, 1, "cat")),
         },
         [
             Claim("work -- cat / amqp-consume cat", "workq", "amqp", unit="/s"),
-            Claim("  … work --prefetch 2 -- cat / amqp-consume cat", "two", "amqp", unit="/s"),
+            Claim("  … work --prefetch 10 -- cat / amqp-consume cat", "ten", "amqp", unit="/s"),
             Claim("  … work --prefetch 0 -- cat / amqp-consume cat", "ahead", "amqp", unit="/s"),
             Claim("  … work -- cat / amqp-consume -p 1 cat", "workq", "fair", unit="/s"),
             Claim("  … work -- cat / C limit that runs cat", "workq", "limit", at_least=0.95, unit="/s"),
             Claim("  … C limit that runs cat / amqp-consume cat", "limit", "amqp", unit="/s"),
         ],
-        times=8,  # the differences are a few percent, which only many short turns tell from the machine's noise
+        times=6,  # the differences are a few percent, which only many short turns tell from the machine's noise
+    )
+
+
+def beside_classic(count: int) -> Contest:
+    """What a classic queue would gain, which delivers the next task without waiting until an ack is on disk."""
+    default, classic = Queue("default"), Queue("classic", options=["--type", "classic"])
+    return Contest(
+        {
+            "default": work_rate(default, count, [], "cat"),
+            "classic": work_rate(classic, count, [], "cat"),
+            "default-10": work_rate(default, count, ["--prefetch", 10], "cat"),
+            "classic-10": work_rate(classic, count, ["--prefetch", 10], "cat"),
+        },
+        [
+            Claim("work -- cat, default queue / classic queue", "default", "classic", unit="/s"),
+            Claim("  … with --prefetch 10", "default-10", "classic-10", unit="/s"),
+        ],
+        times=2,
     )
 
 

@@ -62,6 +62,8 @@ struct BenchmarkFigures: Decodable {
     ("", "pika", "tasks-100", "prefetch 100 / pika"),
     ("run `cat` for each task", "C limit", "cat", "work -- cat / C limit"),
     ("", "`amqp-consume -p 1`", "cat", "amqp-consume -p 1"),
+    ("", "workq on a classic queue", "classic", "/ classic queue"),
+    ("the same with `--prefetch 10`", "workq on a classic queue", "classic", "--prefetch 10"),
   ]
 
   /// Returns the figures of the last complete benchmark run.

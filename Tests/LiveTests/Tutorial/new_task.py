@@ -8,7 +8,7 @@ queue, kind, *words = sys.argv[1:]
 arguments = {"x-queue-type": "quorum"} if kind == "quorum" else None
 connection = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"]))
 channel = connection.channel()
-channel.queue_declare(queue=queue, durable=True, arguments=arguments)
+channel.queue_declare(queue=queue, passive=kind == "existing", durable=True, arguments=arguments)
 message = " ".join(words) or "Hello World!"
 channel.basic_publish(
     exchange="",

@@ -10,7 +10,7 @@ prefetch, count = [int(number) for number in numbers] + [1, 0][len(numbers) :]
 arguments = {"x-queue-type": "quorum"} if kind == "quorum" else None
 connection = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"]))
 channel = connection.channel()
-channel.queue_declare(queue=queue, durable=True, arguments=arguments)
+channel.queue_declare(queue=queue, passive=kind == "existing", durable=True, arguments=arguments)
 print(" [*] Waiting for messages. To exit press CTRL+C", flush=True)
 
 
