@@ -82,7 +82,10 @@ final class ResultChannel {
     let maxLength = ResultLine.maxLength(of: line)
     if line.count > maxLength { return "a line of more than \(maxLength) bytes" }
     do throws(JSONParser.Malformed) {
-      _ = try JSONParser.parseMembers(Array(line))
+      let keys: [String] = try JSONParser.parseMembers(Array(line)).map(\.name)
+      if let key = keys.first(where: { !ResultLine.jsonKeys.contains($0) }) {
+        return "the unknown key '\(ResultLine.sanitised(Array(key.utf8)[...], upTo: maxQuotedLength))'"
+      }
     } catch {
       if error.kind == .tooDeep { return "JSON that is \(JSONParser.excessiveDepth)" }
     }

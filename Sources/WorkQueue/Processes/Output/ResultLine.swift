@@ -31,6 +31,10 @@ extension ResultLine {
   /// The number of bytes to which a progress text is truncated.
   private static let maxProgressLength: Int = 100
   private static let maxExitStatus: Int = 255
+  /// The keys that a JSON object may have.
+  static let jsonKeys: Set<String> = [
+    "task", "exit_status", "retry_in_seconds", "error", "body", "body_base64", "progress",
+  ]
 
   private static let space: UInt8 = UInt8(ascii: " ")
   private static let replacementCharacter: Unicode.Scalar = "\u{fffd}"
@@ -79,7 +83,8 @@ extension ResultLine {
   private init?(jsonLine line: ArraySlice<UInt8>) {
     guard case .object(var members)? = try? JSONParser.parse(Array(line)) else { return nil }
     let statusValue = members.removeValue(forKey: "exit_status")
-    if statusValue == nil, let progress = members["progress"] {
+    // A failure that names its status by the wrong key must not pass for progress, or the task would count as done.
+    if statusValue == nil, members["status"] == nil, let progress = members["progress"] {
       self.init(progress: Self.sanitised(Self.bytes(of: progress)[...], upTo: Self.maxProgressLength))
       if case .integer(let number)? = members["task"] { taskNumber = Int(number) }
       return

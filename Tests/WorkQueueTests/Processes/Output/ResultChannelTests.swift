@@ -47,6 +47,13 @@ import Testing
     #expect(channel.hasRejectedLine)
   }
 
+  @Test func `names the unknown key of a result`() throws {
+    let channel = try ResultChannel(pipes: PipeSupply())
+    let line = #"{"exit_status":0,"reply":"x"}"#
+    try write("\(line)\n", to: channel)
+    #expect(read(channel).error == "the unknown key 'reply' on descriptor 3: '\(line)'")
+  }
+
   @Test func `limits an incomplete line to 4096 bytes, and reports that the line is too long`() throws {
     let channel = try ResultChannel(pipes: PipeSupply())
     try write(String(repeating: "x", count: 4096), to: channel)

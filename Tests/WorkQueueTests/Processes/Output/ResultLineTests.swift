@@ -40,7 +40,8 @@ import Testing
   }
 
   @Test(arguments: [
-    #"{"status":0}"#, #"{"exit_status":0,"reply":"a"}"#, #"{"exit_status":256}"#, #"{"body":"a"}"#,
+    #"{"status":0}"#, #"{"status":1,"progress":null}"#, #"{"exit_status":0,"reply":"a"}"#,
+    #"{"exit_status":256}"#, #"{"body":"a"}"#,
     "", " ", " 0", "ok", "-1", "256", "1.0", "0x1", "#", "#1", "# 0", "#0 0", "#x 0", "#1 x", "0,", "١",
     "75 retry-in=", "75 retry-in=soon", "75 retry-in=-5", "99999999999999999999",
     "#99999999999999999999 0",
