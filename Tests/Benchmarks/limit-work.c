@@ -61,8 +61,9 @@ int main(int argument_count, char **words) {
   broker = connect_to_broker();
   amqp_basic_qos(broker, 1, 0, (uint16_t)strtoul(words[3], NULL, 10), 0);
   check_reply(amqp_get_rpc_reply(broker), "set the prefetch");
+  const amqp_bytes_t consumer = amqp_cstring_bytes("limit");
   amqp_basic_consume(
-      broker, 1, amqp_cstring_bytes(words[1]), amqp_empty_bytes, 0, 0, 0, amqp_empty_table);
+      broker, 1, amqp_cstring_bytes(words[1]), consumer, 0, 0, 0, amqp_empty_table);
   check_reply(amqp_get_rpc_reply(broker), "consume");
   for (uint64_t done = 1; done <= count; done++) {
     int body = command == NULL ? -1 : memfd_create("body", MFD_CLOEXEC);
@@ -73,5 +74,8 @@ int main(int argument_count, char **words) {
     }
     if (done % batch == 0 || done == count) check(amqp_basic_ack(broker, 1, tag, batch > 1), "acknowledge");
   }
+  // Without the cancel, the close would discard the acks that the channel has not yet passed on to a quorum queue.
+  amqp_basic_cancel(broker, 1, consumer);
+  check_reply(amqp_get_rpc_reply(broker), "cancel");
   leave(broker);
 }
