@@ -68,7 +68,7 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// The latest time for the next calls of `processDeadlines(at:isSuccess:)` and `drainAndTakeFinished(at:)`.
   var nextDeadline: Instant {
-    if let first = draining.first, !first.child.output.isDrainBlocked, !mustAwaitFile(first) { return .past }
+    if draining.first(where: { !mustAwaitFile($0) })?.child.output.isDrainBlocked == false { return .past }
     var deadline = Instant.never
     for run in live { deadline = min(deadline, run.nextDeadline) }
     for run in abandoned { deadline = min(deadline, run.nextCheckTime) }
@@ -248,9 +248,9 @@ final class CommandSupervisor<Member: CommandRun> {
   /// The amount per call is bounded, so that gigabytes of output, or a reader that does not read, delay nothing else.
   func drainAndTakeFinished(at now: Instant) -> [Member] {
     var byteBudget = CommandOutput.maxBytesPerTurn
-    var finishedCount = 0
-    for run in draining {
-      if mustAwaitFile(run) { break }
+    var finishedRuns: [Member] = []
+    // Each file has its own output, so a command may overtake one whose file is still being synced.
+    for run in draining where !mustAwaitFile(run) {
       if isInterrupted { byteBudget = CommandOutput.maxBytesPerTurn }
       let forwardResult = run.child.output.drain(byteBudget: &byteBudget) { forward($1, of: run, to: $0) }
       if forwardResult == .incomplete {
@@ -259,16 +259,15 @@ final class CommandSupervisor<Member: CommandRun> {
         terminate(run)
       }
       run.record(.outputForwarded, at: now)
-      finishedCount += 1
+      finishedRuns.append(run)
       if finishesOneAtATime { break }
     }
-    let finishedRuns = Array(draining.prefix(finishedCount))
-    draining.removeFirst(finishedCount)
+    if !finishedRuns.isEmpty { draining.removeAll { $0.lifecycle.isFinished } }
     for run in finishedRuns where run.isAbandoned { abandoned.append(run) }
     return finishedRuns
   }
 
-  /// Returns whether a command's file is still being written; whoever learns of the task's end expects a complete file.
+  /// Returns whether a command's file is still being written or synced; whoever learns of the task's end expects a complete file.
   private func mustAwaitFile(_ run: Member) -> Bool { run.child.output.awaitsFile && !isInterrupted }
 
   /// Removes and returns the abandoned commands whose processes are gone.

@@ -81,6 +81,7 @@ struct RunLifecycle {
   private(set) var killState: KillState = .scheduled(for: .never)
 
   var isRunning: Bool { if case .running = phase { true } else { false } }
+  var isFinished: Bool { if case .finished = phase { true } else { false } }
   var isLingering: Bool { if case .lingering = phase { true } else { false } }
   var outsideStop: OutsideStop? { if case .lingering(_, let stop) = phase { stop } else { nil } }
   /// When the remaining processes get SIGKILL; `never` after SIGKILL.

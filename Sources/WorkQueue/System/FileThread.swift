@@ -10,6 +10,8 @@ package import SystemSupport
 ///    own. A new command would otherwise inherit the file, and the worker would wait while that child closes it, which on
 ///    NFS and FUSE involves the server.
 /// 3. The thread never ends. If it cannot be created, as in old container engines, each job runs when it is submitted.
+/// 4. A side job may be slow on a healthy disk, as fsync(2) is. It gets a further thread, which shares the descriptors, so
+///    it delays no other job, and never counts as a stall.
 package final class FileThread {
   /// What the two threads share.
   private final class Mailbox: Sendable {
@@ -22,6 +24,12 @@ package final class FileThread {
 
   private final class ResultBox<Value: Sendable>: Sendable {
     let value: Mutex<Value?> = Mutex(nil)
+  }
+
+  private final class ThreadBody: Sendable {
+    let run: @Sendable () -> Void
+
+    init(_ run: @escaping @Sendable () -> Void) { self.run = run }
   }
 
   private struct PendingJob {
@@ -38,6 +46,7 @@ package final class FileThread {
   private let mailbox: Mailbox = Mailbox()
   private let hasThread: Bool
   private var pendingJobs: Fifo<PendingJob> = Fifo()
+  private var sideJobs: [PendingJob] = []
   /// When the oldest pending job counts as stalled.
   private var stallTime: Instant = .never
   /// The file that was reported as stalled, until no job is pending.
@@ -49,10 +58,12 @@ package final class FileThread {
 
   package init() { hasThread = Self.startThread(serving: mailbox) }
 
-  package var isIdle: Bool { pendingJobs.isEmpty }
+  package var isIdle: Bool { pendingJobs.isEmpty && sideJobs.isEmpty }
+  /// Whether a job other than a side job is pending.
+  var hasQueuedJobs: Bool { !pendingJobs.isEmpty }
   /// When to call `poll()` if the descriptor of `watch(on:)` does not become readable before.
   var nextDeadline: Instant {
-    guard !isIdle, stalledPath == nil else { return .never }
+    guard hasQueuedJobs, stalledPath == nil else { return .never }
     return hasThread ? stallTime : .past
   }
 
@@ -62,17 +73,43 @@ package final class FileThread {
   package func submit<Value: Sendable>(
     on path: FilePath, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
   ) {
+    let (job, pendingJob) = Self.makeJob(on: path, work, completion: completion)
+    if !hasQueuedJobs { stallTime = .after(Self.stallTimeout) }
+    pendingJobs.append(pendingJob)
+    guard hasThread else { return job() }
+    mailbox.jobs.withLock { $0.append(job) }
+    Self.increment(mailbox.jobCounter)
+  }
+
+  /// Has a further thread do some work once the earlier jobs have finished; without such a thread, this is a usual job.
+  func submitSideJob<Value: Sendable>(
+    on path: FilePath, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
+  ) {
+    let (job, pendingJob) = Self.makeJob(on: path, work, completion: completion)
+    submit(on: path) { [mailbox, hasThread] in
+      guard hasThread else { return job() }
+      let hasStarted = Self.startThread {
+        job()
+        Self.increment(mailbox.resultCounter)
+      }
+      if !hasStarted { job() }
+    } completion: { [self] in
+      sideJobs.append(pendingJob)
+    }
+  }
+
+  /// Returns what a thread runs for some work, and what the owner keeps until then.
+  private static func makeJob<Value: Sendable>(
+    on path: FilePath, _ work: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
+  ) -> (job: @Sendable () -> Void, pendingJob: PendingJob) {
     let result = ResultBox<Value>()
-    if isIdle { stallTime = .after(Self.stallTimeout) }
-    pendingJobs.append(
-      PendingJob(path: path) { result.value.withLock { $0 }.map { value in { completion(value) } } })
     let job: @Sendable () -> Void = {
       let value = work()
       result.value.withLock { $0 = value }
     }
-    guard hasThread else { return job() }
-    mailbox.jobs.withLock { $0.append(job) }
-    Self.increment(mailbox.jobCounter)
+    return (
+      job, PendingJob(path: path) { result.value.withLock { $0 }.map { value in { completion(value) } } }
+    )
   }
 
   /// Calls the completions of the jobs that have finished, and notices a stall; this never blocks.
@@ -85,7 +122,10 @@ package final class FileThread {
       if stalledPath.take() != nil { lastStallEndTime = .now }
       completion()
     }
-    if isIdle, let path = reportedPath.take() { reportStall(path, false) }
+    for job in exchange(&sideJobs, with: []) {
+      if let completion = job.takeCompletion() { completion() } else { sideJobs.append(job) }
+    }
+    if !hasQueuedJobs, let path = reportedPath.take() { reportStall(path, false) }
     guard let job = pendingJobs.first, stallTime.hasPassed else { return }
     stalledPath = job.path
     guard reportedPath == nil else { return }
@@ -107,6 +147,11 @@ package final class FileThread {
   /// Starts the thread, and returns whether that has succeeded.
   private static func startThread(serving mailbox: Mailbox) -> Bool {
     guard mailbox.jobCounter >= 0, mailbox.resultCounter >= 0 else { return false }
+    return startThread { serve(mailbox) }
+  }
+
+  /// Starts a detached thread, and returns whether that has succeeded.
+  private static func startThread(_ run: @escaping @Sendable () -> Void) -> Bool {
     // The thread inherits this mask, so that the main thread handles all signals.
     var allSignals = sigset_t()
     var previousMask = sigset_t()
@@ -114,12 +159,14 @@ package final class FileThread {
     unsafe pthread_sigmask(SIG_SETMASK, &allSignals, &previousMask)
     defer { unsafe pthread_sigmask(SIG_SETMASK, &previousMask, nil) }
     var thread = pthread_t()
+    let body = unsafe Unmanaged.passRetained(ThreadBody(run))
     let errorNumber = unsafe pthread_create(
       &thread, nil,
       { shared in
-        unsafe shared.map { unsafe FileThread.serve(Unmanaged<Mailbox>.fromOpaque($0).takeUnretainedValue()) }
+        unsafe shared.map { unsafe Unmanaged<ThreadBody>.fromOpaque($0).takeRetainedValue().run() }
         return nil
-      }, Unmanaged.passRetained(mailbox).toOpaque())
+      }, body.toOpaque())
+    if errorNumber == 0 { pthread_detach(thread) } else { unsafe body.release() }
     return errorNumber == 0
   }
 

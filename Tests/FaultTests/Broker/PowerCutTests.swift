@@ -66,6 +66,16 @@ struct PowerCutTests {
     }
   }
 
+  @Test(arguments: ["", "--batch 1"]) func outputFilesOfDoneTasksSurvive(mode: String) throws {
+    let disk = try LoopDisk()
+    let queue = try emptyQueue()
+    try sh(
+      "publish \(queue); workq work \(queue) --drain --output-dir new/logs \(mode) -- awk 1", in: disk.path,
+      at: .shared)
+    try disk.cutPower()
+    try expect(sh("sort new/logs/*", in: disk.path, at: .shared), equals: Self.tasks)
+  }
+
   @Test func spoolAndFailedRecordsSurvive() throws {
     let disk = try LoopDisk()
     let queue = try emptyQueue()

@@ -106,6 +106,20 @@ struct FileThreadTests {
     #expect(reports == ["first true", "first false"])
   }
 
+  @Test func `a side job delays no other job, and has no deadline`() throws {
+    let gate = DispatchSemaphore(value: 0)
+    var completed: [String] = []
+    thread.submitSideJob(on: path, { gate.wait() }, completion: { completed.append("slow") })
+    thread.submitSideJob(on: path, {}, completion: { completed.append("fast") })
+    thread.submit(on: path, {}, completion: { completed.append("usual") })
+    try poll { completed.count == 2 }
+    #expect(!thread.isIdle)
+    #expect(thread.nextDeadline == .never)
+    gate.signal()
+    try poll { thread.isIdle }
+    #expect(completed.last == "slow")
+  }
+
   @Test func `the thread leaves signals to its owner`() throws {
     let unblocked = try result {
       var mask = sigset_t()

@@ -105,6 +105,7 @@ package final class OutputDirectory {
     guard unsafe mkdir(directory.cString, 0o777) == 0 || errno == EEXIST else {
       throw SystemError(code: errno)
     }
+    if let error = OutputFile.syncDirectory(of: directory) { throw error }
   }
 
   /// Creates a new file, and the directory again if a clean-up has removed it, and returns the file's descriptor.

@@ -55,12 +55,21 @@ final class OutputFile {
     if !isWriting { writeBuffer() }
   }
 
-  /// Writes the rest, and closes the file.
+  /// Writes the rest, syncs the file and its directory, and closes the file.
+  ///
+  /// The task is acked only after that, so that a power cut leaves no empty file of a task that is done.
   func close() {
     writeBuffer()
-    thread.submit(on: path) { [descriptor] in
-      // NFS may report only now that the server has refused a write.
-      Glibc.close(descriptor) == 0 ? nil : SystemError(code: errno)
+    thread.submit(on: path) { [descriptor] () -> SystemError? in
+      // NFS sends the writes to its server at each close(2), and a side job would not notice a stall there.
+      let duplicate = dup(descriptor)
+      return duplicate < 0 || Glibc.close(duplicate) == 0 ? nil : SystemError(code: errno)
+    } completion: { [self] error in
+      if let error { record(error) }
+    }
+    thread.submitSideJob(on: path) { [descriptor, path] in
+      let syncError: SystemError? = Self.sync(descriptor) ?? Self.syncDirectory(of: path)
+      return Glibc.close(descriptor) == 0 ? syncError : SystemError(code: errno)
     } completion: { [self] error in
       isClosed = true
       if let error { record(error) }
@@ -96,6 +105,20 @@ final class OutputFile {
     guard writeError == nil else { return }
     writeError = error
     reportWriteError(path, error)
+  }
+
+  /// Syncs a file or a directory; a file system that cannot do that is no error.
+  private static func sync(_ descriptor: Int32) -> SystemError? {
+    fsync(descriptor) == 0 || [EINVAL, ENOTSUP].contains(errno) ? nil : SystemError(code: errno)
+  }
+
+  /// Syncs the directory that has the entry of a new file or directory.
+  static func syncDirectory(of path: FilePath) -> SystemError? {
+    let directory = unsafe open((path.parent ?? ".").cString, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+    // A directory cannot be synced if the user may only write to it, or if a clean-up has moved it.
+    guard directory >= 0 else { return [EACCES, ENOENT].contains(errno) ? nil : SystemError(code: errno) }
+    defer { Glibc.close(directory) }
+    return sync(directory)
   }
 
   private static func write(_ bytes: [UInt8], to descriptor: Int32) -> SystemError? {

@@ -56,10 +56,12 @@ final class ProcessPool {
   /// The number of files that lack output, although their tasks were not parked for that, because the loss came later.
   var incompleteFileCountOfDoneTasks: Int { lateFiles.count(where: \.isIncomplete) }
 
-  /// Whether the worker must stay for its files; only `--grace` or a second signal gives up stalled output.
+  /// Whether the worker must stay for its files; only `--grace` or a second signal gives up stalled output or a sync.
   private var mustAwaitFiles: Bool {
     guard let outputDirectory, !outputDirectory.thread.isIdle else { return false }
-    guard outputDirectory.thread.stalledPath != nil else { return true }
+    guard outputDirectory.thread.stalledPath != nil else {
+      return outputDirectory.thread.hasQueuedJobs || !supervisor.isInterrupted
+    }
     return !supervisor.isInterrupted && !outputDirectory.incompleteFiles.isEmpty
   }
   private var runsOneTaskPerProcess: Bool { command.options.mode == .perTask }

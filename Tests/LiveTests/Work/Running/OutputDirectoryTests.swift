@@ -150,6 +150,50 @@ import Testing
       parked.headers["x-workq-reason"] as? String == "its output file is incomplete: No space left on device")
   }
 
+  /// Returns a drain whose calls of fsync(2) strace(1) tampers with; a thread syncs a file first, and its directory second.
+  private func drainWithSync(_ injection: String, options: String = "") -> Program {
+    let line = """
+      exec strace -f -D -qq -o /dev/null -e trace=fsync -e inject=fsync:\(injection) \
+        "$0" work "$1" --drain --output-dir "$2" \(options) -- cat
+      """
+    return shell(line, queue, scratch.path)
+  }
+
+  @Test(arguments: [
+    ("error=EIO:when=1", 1), ("error=EIO:when=2", 1), ("error=EINVAL", 0), ("error=EOPNOTSUPP", 0),
+  ])
+  func `a failed sync parks the task, unless the file system cannot sync`(injection: String, status: Int)
+    throws
+  {
+    try publish(["a"], to: queue)
+    let result = try drainWithSync(injection).run()
+    #expect(result.status == status, "\(result.error)")
+    #expect(result.error.contains("its output file is incomplete: Input/output error") == (status == 1))
+  }
+
+  @Test func `a slow sync delays the ack of its task, and no other job`() throws {
+    try publish(["first"], to: queue)
+    let worker = try drainWithSync("delay_enter=600s", options: "-j 2 -v").start()
+    try worker.waitForStart(of: 1)
+    let status = try String(contentsOfFile: "/proc/\(worker.pid)/status", encoding: .utf8)
+    let tracer = try #require(status.firstMatch(of: /TracerPid:\s+([1-9]\d*)/).flatMap { Int32($0.1) })
+    // The end of strace(1) lets the syncs continue.
+    var isTraced = true
+    defer { if isTraced { kill(tracer, SIGKILL) } }
+    try waitUntil("a third thread syncs the file") {
+      try FileManager.default.contentsOfDirectory(atPath: "/proc/\(worker.pid)/task").count == 3
+    }
+    try publish(["second"], to: queue)
+    try worker.waitForStart(of: 2)
+    try expect(Program.workq("ps", queue, "--json").succeed().output.contains("first"), equals: true)
+    #expect(!worker.error.contains("done"), "\(worker.error)")
+    kill(tracer, SIGKILL)
+    isTraced = false
+    let result = try worker.end()
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.error.containsWhole("2 done"), "\(result.error)")
+  }
+
   @Test(arguments: [
     (["--output-dir", "/dev/null/logs"], 73), (["--output-dir", "/bin/sh"], 73),
     (["--output-dir", "logs", "--resident"], 64), (["--output-dir", "logs", "--output", "tagged"], 64),
