@@ -19,6 +19,8 @@ extension Connection {
     var channel: Channel?
     var sendTime: Instant = .past
     var isSecondTry: Bool = false
+    /// The `queue.declare-ok` of a `declarePassiveUnlessLocked`, while its last `queue.delete-ok` is outstanding.
+    var declaredStatus: Queue.Status?
   }
 
   /// Sends a request without waiting for its response.
@@ -62,17 +64,16 @@ extension Connection {
       var declare = try unsafe declareMethod(for: queue, isPassive: isPassive)
       try unsafe channel.sendRequest(
         AMQP_QUEUE_DECLARE_METHOD, method: &declare, using: &writer, operation: operation)
-    case .declarePassiveUnderLock(let name, let lock):
-      var acquire = try unsafe declareMethod(for: lock, isPassive: false)
-      unsafe acquire.nowait = 1
+    case .declarePassiveUnlessLocked(let name, let lock):
+      var test = unsafe amqp_queue_delete_t(
+        ticket: 0, queue: try pool.shortString(lock), if_unused: 0, if_empty: 0, nowait: 1)
       var inspect = try unsafe declareMethod(for: Queue(name: name), isPassive: true)
-      var release = unsafe amqp_queue_delete_t(
-        ticket: 0, queue: acquire.queue, if_unused: 0, if_empty: 0, nowait: 1)
       try channel.open(using: &writer)
-      try unsafe writer.appendMethod(AMQP_QUEUE_DECLARE_METHOD, on: channel.number, fields: &acquire)
+      try unsafe writer.appendMethod(AMQP_QUEUE_DELETE_METHOD, on: channel.number, fields: &test)
+      try unsafe writer.appendMethod(AMQP_QUEUE_DECLARE_METHOD, on: channel.number, fields: &inspect)
+      unsafe test.nowait = 0
       try unsafe channel.sendRequest(
-        AMQP_QUEUE_DECLARE_METHOD, method: &inspect, using: &writer, operation: operation)
-      try unsafe writer.appendMethod(AMQP_QUEUE_DELETE_METHOD, on: channel.number, fields: &release)
+        AMQP_QUEUE_DELETE_METHOD, method: &test, using: &writer, operation: operation)
     case .purge(let name):
       var purge = unsafe amqp_queue_purge_t(ticket: 0, queue: try pool.shortString(name), nowait: 0)
       try unsafe channel.sendRequest(
@@ -124,6 +125,10 @@ extension Connection {
         name: ok.queue.text, readyCount: ok.message_count, consumerCount: ok.consumer_count)
       let isLate = (pendingRequests[index].sendTime + roundTripTime + Self.leaderTimeoutThreshold).hasPassed
       status.mayBeFalselyEmpty = isLate && status.readyCount == 0 && status.consumerCount == 0
+      if case .declarePassiveUnlessLocked = pendingRequests[index].request {
+        pendingRequests[index].declaredStatus = status
+        return nil
+      }
     case AMQP_QUEUE_PURGE_OK_METHOD:
       status.readyCount = unsafe method.decoded(as: amqp_queue_purge_ok_t.self).message_count
     case AMQP_QUEUE_DELETE_OK_METHOD:
@@ -133,7 +138,7 @@ extension Connection {
     }
     channel.recordResponse()
     freeChannels.insert(channel, at: freeChannels.startIndex)
-    return try completeRequest(at: index, with: .success(status))
+    return try completeRequest(at: index, with: .success(pendingRequests[index].declaredStatus ?? status))
   }
 
   /// Removes a pending request, sends the requests that have waited for it, and returns the event for its response.

@@ -10,6 +10,8 @@ struct Failure: Error {
   ///
   /// This is the raw value of `status`, unless workq passes on the exit status of a command that was run.
   let exitCode: Int32
+  /// Whether `--quiet` hides the message, because cron would otherwise mail the same line after every run.
+  var obeysQuiet: Bool = false
 
   init(_ status: ExitStatus, exitCode: Int32? = nil, message: String) {
     self.status = status
@@ -38,7 +40,7 @@ struct Failure: Error {
   /// Prints the failure on stderr, and with `--json` also on stdout.
   func report(to console: Console) {
     let text: String = message.withoutPasswords
-    console.error(text, exitCode: exitCode)
+    if !obeysQuiet || !console.isQuiet { console.error(text, exitCode: exitCode) }
     if console.isJSON { console.print([.error: text, .code: exitCode]) }
   }
 

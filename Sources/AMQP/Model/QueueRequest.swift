@@ -7,12 +7,12 @@ package enum QueueRequest: Equatable, Sendable {
   ///
   /// An existing queue must have the same properties. A passive declare compares no properties and creates nothing.
   case declare(Queue, isPassive: Bool = false)
-  /// Declares the exclusive queue `lock`, declares a queue passively, and deletes `lock` again.
+  /// Declares a queue passively, and fails with `locked` if another connection has the exclusive queue `lock`.
   ///
-  /// The three methods go out together on one channel, so the client has the lock only while the broker handles them,
-  /// however slow the network is. The response is that to the passive declare. If the broker refuses the lock, it skips
-  /// the rest; if it refuses the passive declare, the lock lasts as long as the connection.
-  case declarePassiveUnderLock(String, lock: Queue)
+  /// The lock is tested by `queue.delete`, which RabbitMQ refuses for another connection's exclusive queue, and accepts
+  /// for a missing queue without a line in its log (`ReaderTests`). So the request creates nothing, and two such requests
+  /// never exclude each other. The test precedes and follows the passive declare, and all three methods go out together.
+  case declarePassiveUnlessLocked(String, lock: String)
   /// Removes the ready tasks of a queue (`queue.purge`), but not its unacked tasks.
   case purge(String)
   /// Deletes a queue and its tasks (`queue.delete`), including its unacked tasks.
@@ -27,7 +27,8 @@ package enum QueueRequest: Equatable, Sendable {
 
   var queueName: String {
     switch self {
-    case .declare(let queue, _), .declarePassiveUnderLock(_, let queue): queue.name
+    case .declare(let queue, _): queue.name
+    case .declarePassiveUnlessLocked(_, let lock): lock
     case .purge(let name), .delete(let name, _, _), .bind(let name, _, _): name
     }
   }
@@ -41,7 +42,7 @@ package enum QueueRequest: Equatable, Sendable {
     switch self {
     case .declare(let queue, isPassive: true): "\(AMQPError.passiveDeclareOperation) '\(queue.name)'"
     case .declare(let queue, isPassive: false): "declare queue '\(queue.name)'"
-    case .declarePassiveUnderLock(let name, _): "lock queue '\(name)'"
+    case .declarePassiveUnlessLocked(let name, _): "look for readers of queue '\(name)'"
     case .purge(let name): "purge queue '\(name)'"
     case .delete(let name, _, _): "delete queue '\(name)'"
     case .bind(let name, let exchange, _): "bind queue '\(name)' to exchange '\(exchange)'"

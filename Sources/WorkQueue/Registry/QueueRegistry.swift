@@ -52,6 +52,9 @@ package final class QueueRegistry {
   /// When to call `handle(_:)` with nil if no event arrives before.
   private(set) var idleDeadline: Instant
 
+  /// The contents, or nil if the registry does not exist or has no record.
+  var contentsIfAny: RegistryContents? { phase == .reading ? contents : nil }
+
   /// Begins to connect; the caller passes the events of `connection` to `handle(_:)`.
   init(at brokerAddress: Address, options: Connection.Options) throws(AMQPError) {
     assert(options.usesStreams, "a registry that is turned off is neither read nor written")
@@ -74,7 +77,7 @@ package final class QueueRegistry {
       guard error.kind == .notFound else { throw readError(from: error) }
     }
     registry.connection.close()
-    return registry.phase == .reading ? registry.contents : nil
+    return registry.contentsIfAny
   }
 
   private static func readError(from error: AMQPError) -> AMQPError {

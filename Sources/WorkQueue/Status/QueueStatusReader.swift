@@ -6,16 +6,14 @@ internal import SystemSupport
 /// The broker logs an error for each passive declare of a missing queue. So a reader that is used repeatedly declares
 /// only the queues that existed last time, and searches for new queues once in each `discoveryInterval`.
 package struct QueueStatusReader {
-  private typealias ResponsesByQueue = [String: QueueResponse]
-
   private static let discoveryInterval: Duration = .seconds(10)
 
   private let families: [QueueFamily]
   private let reportsAccessErrors: Bool
   private let verifiesEmptyQueues: Bool
   private var nextDiscoveryTime: Instant = .past
-  /// For each family, the work queue and the other members that existed at the last snapshot.
-  private var knownMembers: [[QueueFamily.Member]] = []
+  /// The families with only the work queue and the other members that existed at the last snapshot.
+  private var knownFamilies: [QueueFamily] = []
 
   /// Creates a reader for some families.
   ///
@@ -54,64 +52,37 @@ package struct QueueStatusReader {
 
   /// Returns, for each family, the snapshot of the work queue even if it is missing, and then the existing other queues.
   private mutating func readMembers(on connection: inout Connection) throws(AMQPError) -> [[QueueSnapshot]] {
-    let isDiscoveryDue = nextDiscoveryTime.hasPassed
-    if isDiscoveryDue {
-      knownMembers = families.map(\.members)
+    if nextDiscoveryTime.hasPassed {
+      knownFamilies = families
       nextDiscoveryTime = .after(Self.discoveryInterval)
     }
-    var responses: ResponsesByQueue = [:]
-    try declarePassive(knownMembers.joined().map(\.name), into: &responses, on: &connection)
-    if isDiscoveryDue { try discoverRetryQueues(into: &responses, on: &connection) }
+    let discovery: QueueDiscovery = try discover(on: &connection)
 
     var snapshotsByFamily: [[QueueSnapshot]] = []
-    for members in knownMembers {
+    for family in knownFamilies {
       var snapshots: [QueueSnapshot] = []
-      for member in Set(members).sorted() {
-        let snapshot = try read(member, response: responses[member.name], on: &connection)
+      for member in discovery.candidates(in: family) {
+        let snapshot = try read(member, response: discovery.responses[member.name], on: &connection)
         if !snapshot.isMissing || member.role == .work { snapshots.append(snapshot) }
       }
       snapshotsByFamily.append(snapshots)
     }
-    knownMembers = snapshotsByFamily.map { $0.map(\.member) }
+    knownFamilies = zip(families, snapshotsByFamily).map { $0.limited(to: $1.map(\.member)) }
     return snapshotsByFamily
   }
 
-  /// Declares the retry queues of each family in the order of their delays, up to the first delay that has no queue.
-  private mutating func discoverRetryQueues(
-    into responses: inout ResponsesByQueue, on connection: inout Connection
-  ) throws(AMQPError) {
-    for (index, family) in families.enumerated() {
-      for retryQueues in family.retryQueuesByDelay {
-        let names = retryQueues.map(\.name)
-        try declarePassive(names, into: &responses, on: &connection)
-        knownMembers[index] += retryQueues
-        if names.allSatisfy({ isMissing(responses[$0]) }) { break }
-      }
-    }
-  }
-
-  /// Sends passive declares until `responses` has a response for each name.
-  private func declarePassive(
-    _ names: [String], into responses: inout ResponsesByQueue, on connection: inout Connection
-  ) throws(AMQPError) {
+  /// Sends passive declares until the discovery of `knownFamilies` is complete.
+  private func discover(on connection: inout Connection) throws(AMQPError) -> QueueDiscovery {
+    var discovery: QueueDiscovery = QueueDiscovery(families: knownFamilies)
     while true {
-      let remainingNames = names.filter { responses[$0] == nil }
-      if remainingNames.isEmpty { return }
-      let newResponses = try connection.declarePassive(queues: remainingNames)
-      responses.merge(newResponses) { _, new in new }
-      let isAnyQueueUnavailable = newResponses.values.contains {
+      let remainingNames = discovery.remainingNames
+      if remainingNames.isEmpty { return discovery }
+      let responses = try connection.declarePassive(queues: remainingNames)
+      for (name, response) in responses { discovery.record(response, for: name) }
+      let isAnyQueueUnavailable = responses.values.contains {
         if case .failure(let error) = $0 { error.kind == .unavailable } else { false }
       }
       if isAnyQueueUnavailable { connection = try .open(to: connection.address, options: connection.options) }
-    }
-  }
-
-  /// Returns whether a response says that the queue does not exist, or that the user has no permission for it.
-  private func isMissing(_ response: QueueResponse?) -> Bool {
-    if case .failure(let error) = response {
-      [.notFound, .accessRefused].contains(error.kind)
-    } else {
-      false
     }
   }
 

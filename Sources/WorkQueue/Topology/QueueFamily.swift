@@ -112,6 +112,14 @@ package struct QueueFamily: Equatable, Sendable {
     return family
   }
 
+  /// Returns the family in which only these queues are looked up.
+  func limited(to members: [Member]) -> QueueFamily {
+    var family = self
+    family.members = members
+    family.retryQueuesByDelay = []
+    return family
+  }
+
   /// The family in which every retry queue is looked up, whether or not a queue for the previous delay exists.
   package var includingAllRetryQueues: QueueFamily {
     var family = self

@@ -4,22 +4,13 @@ internal import SystemSupport
 /// Lets the readers of a queue take turns, because each would miss the tasks that another holds, and shuffle them.
 ///
 /// The lock is an exclusive queue on the connection that holds the tasks, so a reader that dies releases both. A reader
-/// that cannot get the lock reads without it. A drain and `workq wait` take the lock for a moment, to learn that no reader
-/// holds tasks.
+/// that cannot get the lock reads without it. A drain and `workq wait` only test the lock (`ReaderSearch`).
 package enum ReadingLock: Equatable {
   case held(name: String)
   /// The lock is released or not wanted, or the broker has refused it, as for a missing permission.
   case notHeld
   /// Another reader has kept the lock for as long as this reader can wait.
   case timedOut
-
-  /// How a wait for the lock has ended.
-  enum Outcome: Equatable {
-    /// The broker has granted the lock, and has given this response.
-    case granted(Queue.Status)
-    case refused
-    case timedOut
-  }
 
   /// How long readers wait for each other.
   package static let timeout: Duration = .seconds(30)
@@ -32,42 +23,18 @@ package enum ReadingLock: Equatable {
   package static func acquire(for queue: String, on connection: inout Connection, reportWait: () -> Void)
     throws(AMQPError) -> ReadingLock
   {
-    let outcome: Outcome = try contend(for: queue, on: &connection, within: timeout, reportWait: reportWait) {
-      .declare($0.lock)
-    }
-    return switch outcome {
-    case .granted: .held(name: RelatedQueueNames.readingLock(for: queue))
-    case .refused: .notHeld
-    case .timedOut: .timedOut
-    }
-  }
-
-  /// Counts the tasks of a queue at a moment without a reader, for which this waits as `acquire` does.
-  static func count(_ queue: String, on connection: inout Connection, within timeout: Duration)
-    throws(AMQPError) -> Outcome
-  {
-    try contend(for: queue, on: &connection, within: timeout, reportWait: {}, request: \.countRequest)
-  }
-
-  /// Repeats a request that declares the lock, for as long as another client has the lock.
-  private static func contend(
-    for queue: String, on connection: inout Connection, within timeout: Duration, reportWait: () -> Void,
-    request: (ReadingLockAttempt) -> QueueRequest
-  ) throws(AMQPError) -> Outcome {
-    // A command with a time limit keeps half of its time for the reading.
-    let deadline = Instant.after(
-      min(timeout, connection.options.deadline.remaining.map { $0 / 2 } ?? timeout))
+    let deadline: Instant = deadline(after: timeout, on: connection)
     var noticeTime = Instant.after(noticeDelay)
     var attempt = ReadingLockAttempt(for: queue)
     while true {
-      let response: QueueResponse = try perform(request(attempt), on: &connection)
+      let response: QueueResponse = try perform(.declare(attempt.lock), on: &connection)
       if attempt.isTesting, case .success = response { try connection.perform(.delete(attempt.lock.name)) }
       switch attempt.record(response) {
-      case .granted(let status):
-        return .granted(status)
+      case .granted:
+        return .held(name: RelatedQueueNames.readingLock(for: queue))
       case .refused(let error):
         connection.options.logVerbose("reading '\(queue)' without a lock: \(error.detail)")
-        return .refused
+        return .notHeld
       case .unclear:
         continue
       case .taken(let retryDelay):
@@ -82,8 +49,13 @@ package enum ReadingLock: Equatable {
     }
   }
 
+  /// Returns when a wait for a reader ends; a command with a time limit keeps half of its time for the rest of its work.
+  static func deadline(after timeout: Duration, on connection: Connection) -> Instant {
+    .after(min(timeout, connection.options.deadline.remaining.map { $0 / 2 } ?? timeout))
+  }
+
   /// Returns the broker's response or refusal; a connection that the refusal has closed is replaced.
-  private static func perform(_ request: QueueRequest, on connection: inout Connection) throws(AMQPError)
+  static func perform(_ request: QueueRequest, on connection: inout Connection) throws(AMQPError)
     -> QueueResponse
   {
     do throws(AMQPError) {

@@ -1,17 +1,18 @@
 internal import AMQP
 
-/// Interprets the broker's responses while a client tries to get the `ReadingLock` of one queue; it does no I/O.
+/// Interprets the broker's responses while a client takes or tests the `ReadingLock` of one queue; it does no I/O.
 ///
 /// A refusal that the broker cannot encode (`UnencodableReply`) may be a 405 or a 403. To tell them apart, the client
-/// then declares a test lock, which has the same form, but which no other client has.
+/// then repeats its request with a test lock, which has the same form, but which no other client has.
 struct ReadingLockAttempt {
   enum Outcome {
+    /// No other client has the lock, and the broker has given this response.
     case granted(Queue.Status)
     /// The broker refuses the lock although nobody may have it, as for a missing permission or a limit on queues.
     case refused(AMQPError)
     /// Another client has the lock.
     case taken(retryDelay: Duration)
-    /// The client must declare `lock` now, which has changed to a test lock.
+    /// The client must repeat its request now, for which `lock` has changed to a test lock.
     case unclear
   }
 
@@ -22,14 +23,12 @@ struct ReadingLockAttempt {
 
   init(for queue: String) { self.queue = queue }
 
-  /// The exclusive queue to declare next.
+  /// The exclusive queue for the next request.
   var lock: Queue { .exclusive(named: testLockName ?? RelatedQueueNames.readingLock(for: queue)) }
-  /// The request of a client that needs `lock` only for one count.
-  var countRequest: QueueRequest { .declarePassiveUnderLock(queue, lock: lock) }
   /// Whether `lock` is a test lock.
   var isTesting: Bool { testLockName != nil }
 
-  /// Takes the response to a request that has declared `lock`.
+  /// Takes the response to a request that has declared or tested `lock`.
   mutating func record(_ response: QueueResponse) -> Outcome {
     let wasTesting: Bool = testLockName.take() != nil
     switch response {

@@ -183,9 +183,8 @@ package final class QueueWaiter {
   private func checkReaders(
     with counter: WorkloadCounter, afterCountAt time: Instant, verdict: IdleDetector.Verdict
   ) throws(AMQPError) {
-    if let queue = queueWithReader {
-      let outcome: ReadingLock.Outcome = try counter.countBetweenReaders(queue, timeout: .zero)
-      if outcome != .timedOut { queueWithReader = nil }
+    if queueWithReader != nil {
+      try searchForReaders(with: counter, timeout: .zero)
       return
     }
     guard verdict == .idle || detector.seriesStartTime == time else { return }
@@ -194,25 +193,26 @@ package final class QueueWaiter {
     detector.postponeSeries(to: .after(.zero - Self.replyTimeout))
   }
 
-  /// Returns whether no reader has hidden tasks from the last count, and records a reader that is still there.
+  /// Counts the queues between their readers, and records and reports a reader that outlasts `timeout`.
+  @discardableResult
+  private func searchForReaders(with counter: WorkloadCounter, timeout: Duration) throws(AMQPError)
+    -> ReaderSearch
+  {
+    let search: ReaderSearch = try counter.searchForReaders(timeout: timeout)
+    queueWithReader = search.queueWithReader
+    if let queueWithReader { reportOnce(.reader(queue: queueWithReader), key: "reader \(queueWithReader)") }
+    return search
+  }
+
+  /// Returns whether no reader has hidden tasks from the last count.
   private func excludeReaders(with counter: WorkloadCounter) throws(AMQPError) -> Bool {
-    // The work queues come last, because the tasks of the other queues can move there meanwhile.
-    let snapshots: [QueueSnapshot] = workloads.flatMap(\.snapshots.related) + workloads.map(\.snapshots.work)
-    for snapshot in snapshots where !snapshot.isMissing {
-      let name: String = snapshot.member.name
-      switch try counter.countBetweenReaders(name, timeout: ReadingLock.noticeDelay) {
-      case .granted(let status):
-        if snapshot.status?.readyCount == 0, status.readyCount > 0 { return false }
-      case .refused:
-        break
-      case .timedOut:
-        queueWithReader = name
-        reportOnce(.reader(queue: name), key: "reader \(name)")
-        return false
-      }
-      counter.keepAlive()
+    let search: ReaderSearch = try searchForReaders(with: counter, timeout: ReadingLock.noticeDelay)
+    guard search.queueWithReader == nil else { return false }
+    let emptyQueues: [QueueFamily.Member] =
+      workloads.flatMap(\.snapshots.all).filter { $0.status?.readyCount == 0 }.map(\.member)
+    return !search.snapshots.flatMap(\.all).contains {
+      emptyQueues.contains($0.member) && ($0.status?.readyCount ?? 0) > 0
     }
-    return true
   }
 
   /// Returns the reason to exit, unless each missing work queue is being recreated, or is back already.
@@ -240,7 +240,7 @@ package final class QueueWaiter {
     // The queues that were found stay known, because the registry may be unavailable for a while after a restart.
     let knownFamilies =
       workloads.isEmpty
-      ? workQueues.map { QueueFamily(workQueue: $0, relatedNames: []) } : workloads.map(\.family)
+      ? workQueues.map { QueueFamily(workQueue: $0, relatedNames: []) } : workloads.map(\.snapshots.family)
     let newCounter = try WorkloadCounter(
       on: connector.open(), knownFamilies: knownFamilies, resolveFamilies: resolveFamilies)
     counter = newCounter

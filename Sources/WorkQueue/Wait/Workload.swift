@@ -34,19 +34,14 @@ package struct Workload: Equatable {
 
   package var workQueue: String { snapshots.workQueue }
 
-  /// The work queue with the related queues that were read.
-  var family: QueueFamily {
-    QueueFamily(workQueue: workQueue, relatedNames: snapshots.related.map(\.member.name))
-  }
-
   // MARK: Counts
 
   /// The tasks that are ready in the work queue, or prefetched by a worker.
-  package var waitingCount: Int { readyCount(of: .work) + prefetchedCount }
+  package var waitingCount: Int { snapshots.readyCount(of: .work) + prefetchedCount }
   /// The tasks that workers have begun, and not settled yet.
   package var runningCount: Int { max(0, unfinishedCount - prefetchedCount) }
   /// The tasks in the retry queues and delay queues.
-  package var scheduledCount: Int { readyCount(of: .retry) + readyCount(of: .delay) }
+  package var scheduledCount: Int { snapshots.readyCount(of: .retry) + snapshots.readyCount(of: .delay) }
   /// The tasks that are waiting, running or scheduled.
   package var remainingCount: Int { waitingCount + runningCount + scheduledCount }
   package var hasTasks: Bool { remainingCount > 0 }
@@ -61,10 +56,6 @@ package struct Workload: Equatable {
   /// The tasks that workers hold.
   private var unfinishedCount: Int { workers.reduce(0) { $0 + $1.unfinishedCount } }
 
-  private func readyCount(of role: QueueFamily.Role) -> Int {
-    snapshots.all.filter { $0.member.role == role }.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
-  }
-
   // MARK: Stalls
 
   /// Why the tasks make no progress, or nil if they do or if the reason is unknown.
@@ -73,7 +64,7 @@ package struct Workload: Equatable {
     else {
       return nil
     }
-    let hasReadyTasks = readyCount(of: .work) > 0
+    let hasReadyTasks = snapshots.readyCount(of: .work) > 0
     if !hasReadyTasks {
       let holdsEndedTasks = workers.contains { $0.unfinishedCount > $0.prefetchedCount }
       return holdsEndedTasks ? Stall(queue: workQueue, cause: .endedTasksHeld) : nil

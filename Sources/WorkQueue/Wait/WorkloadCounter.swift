@@ -98,7 +98,7 @@ final class WorkloadCounter {
 
   private func update(snapshotsByFamily: [FamilySnapshot]) {
     self.snapshotsByFamily = snapshotsByFamily
-    knownFamilies = workloads.map(\.family)
+    knownFamilies = snapshotsByFamily.map(\.family)
   }
 
   // MARK: Searching
@@ -178,9 +178,23 @@ final class WorkloadCounter {
     }
   }
 
-  /// Counts a queue at a moment without a reader such as `workq peek`, for which this waits up to `timeout`.
-  func countBetweenReaders(_ queue: String, timeout: Duration) throws(AMQPError) -> ReadingLock.Outcome {
-    try ReadingLock.count(queue, on: &connection, within: timeout)
+  /// Counts the known queues at moments without a reader such as `workq peek`, and waits up to `timeout` for each reader.
+  ///
+  /// - Returns: The search, which is complete unless it has a `queueWithReader`.
+  func searchForReaders(timeout: Duration) throws(AMQPError) -> ReaderSearch {
+    var search: ReaderSearch = ReaderSearch(
+      families: knownFamilies, logVerbose: connection.options.logVerbose)
+    var deadlines: [String: Instant] = [:]
+    while let request = search.request {
+      let delay: Duration = search.record(try ReadingLock.perform(request, on: &connection))
+      keepAlive()
+      guard let queue = search.queueWithReader else { continue }
+      let deadline: Instant = deadlines[queue] ?? ReadingLock.deadline(after: timeout, on: connection)
+      deadlines[queue] = deadline
+      guard let remaining = deadline.remaining, remaining > .zero else { break }
+      _ = try connection.nextEvent(within: min(delay, remaining))
+    }
+    return search
   }
 
   // MARK: The connections

@@ -16,7 +16,7 @@ internal import SystemSupport
 ///
 /// No count includes the tasks that a reader such as `workq peek` holds. So between the two steps, the drain waits until
 /// each queue has been without a reader. It is still subscribed then, and gets what one reader returns before the next
-/// reader can take it.
+/// reader can take it. That search also finds the retry queues. If there are any, a `RetryCheck` follows the second step.
 ///
 /// The stories drain-of-late-task, drain-of-returned-task and drain-beside-reader show the races.
 final class ExitMonitor<Source: MonitoredConsumer> {
@@ -28,15 +28,18 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     case noTasksLeft
     /// Only unconfirmed publishes were left for too long; the worker requeues their tasks and stops.
     case publishesTimedOut
-    /// A reader may hold tasks of this queue, and the drain waits no longer.
-    case readerTimedOut(queue: String)
+    /// The drain cannot find out whether tasks are left, and waits no longer.
+    case countTimedOut(DrainObstacle)
   }
 
-  /// How far a drain has got with the search for readers.
-  private enum ReaderCheck {
-    case notBegun
-    case running
-    case passed
+  /// The phases of a drain whose worker is idle, in their order.
+  private enum DrainPhase {
+    /// The first step.
+    case awaitingFirstZero
+    case searchingForReaders
+    /// The second step; the families have the retry queues that the search has found.
+    case awaitingFinalZero([QueueFamily])
+    case checkingRetries(RetryCheck)
   }
 
   /// The state of one period without tasks, which starts afresh with each delivery.
@@ -50,16 +53,25 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     var nextCountTime: Instant?
     /// Since when the worker has been ready for tasks without getting one; nil while the throttle lets none start.
     var readySince: Instant?
-    /// False during the second step of a drain.
+    /// False from the second step of a drain on, unless the drain waits for retries.
     var wantsTasks: Bool = true
     /// How many counts of zero were not believed.
     var doubtCount: Int = 0
     /// Whether `basic.get` was sent since the last count that found tasks.
     var hasVerifiedZero: Bool = false
-    var readerCheck: ReaderCheck = .notBegun
+    var phase: DrainPhase = .awaitingFirstZero
 
     /// Whether the queues should have subscriptions.
     var expectsSubscriptions: Bool { wantsTasks && readySince != nil }
+
+    /// Whether `--idle-timeout` may end the run, which it must not while a drain is deciding on its exit code.
+    var obeysIdleTimeout: Bool {
+      switch phase {
+      case .awaitingFirstZero: true
+      case .searchingForReaders, .awaitingFinalZero: false
+      case .checkingRetries(let check): check.isWaiting
+      }
+    }
   }
 
   /// How long the worker must be idle before the first count, because the next delivery may be on its way.
@@ -74,22 +86,26 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   private static var publishTimeout: Duration { .seconds(30) }
 
   private let consumers: [Source]
-  private let readers: any ReaderFinder
+  private let counter: any FamilyCounter
   private let limits: RunLimits
   private let tasks: TaskTable
   private let gates: Gates
   private let timer: LoopTimer
+  private let report: (WorkerEvent) -> Void
   /// When `--max-time` is up.
   private let deadline: Instant
   private var idlePeriod: IdlePeriod = IdlePeriod()
   private var onlyPublishingSince: Instant?
+  /// The queues for whose retries the drain has said that it waits.
+  private var announcedQueues: Set<String> = []
 
   init(
-    consumers: [Source], readers: any ReaderFinder, limits: RunLimits, tasks: TaskTable, gates: Gates,
-    timer: LoopTimer
+    consumers: [Source], counter: any FamilyCounter, limits: RunLimits, tasks: TaskTable, gates: Gates,
+    timer: LoopTimer, report: @escaping (WorkerEvent) -> Void
   ) {
     self.consumers = consumers
-    self.readers = readers
+    self.counter = counter
+    self.report = report
     self.limits = limits
     self.tasks = tasks
     self.gates = gates
@@ -99,6 +115,11 @@ final class ExitMonitor<Source: MonitoredConsumer> {
 
   /// Whether the worker should subscribe to its queues, which it should not during the second step of a drain.
   var wantsTasks: Bool { !limits.drains || idlePeriod.wantsTasks }
+
+  /// The retries that the drain has counted since its last task.
+  var countedRetries: [CountedRetries] {
+    if case .checkingRetries(let check) = idlePeriod.phase { check.retries } else { [] }
+  }
 
   /// Lets the timeout for unconfirmed publishes begin anew.
   func resetPublishTimeout() { onlyPublishingSince = nil }
@@ -122,11 +143,16 @@ final class ExitMonitor<Source: MonitoredConsumer> {
 
     updateIdlePeriod()
     guard idlePeriod.receivedCount != nil else { return .keepRunning }
-    if idlePeriod.readerCheck == .running, let verdict = advanceReaderCheck() { return verdict }
-    if let readySince = idlePeriod.readySince, let timeout = limits.idleTimeout {
+    if let readySince = idlePeriod.readySince, let timeout = limits.idleTimeout, idlePeriod.obeysIdleTimeout {
       if timer.isDueOrSchedule(readySince + timeout) { return .noTasksLeft }
     }
-    return limits.drains ? advanceDrain(retries: retries(), requeueDeadline: requeueDeadline()) : .keepRunning
+    guard limits.drains else { return .keepRunning }
+    return switch idlePeriod.phase {
+    case .awaitingFirstZero, .awaitingFinalZero:
+      advanceCounts(retries: retries(), requeueDeadline: requeueDeadline())
+    case .searchingForReaders: advanceSearch()
+    case .checkingRetries(let check): advance(check)
+    }
   }
 
   /// Begins a new `IdlePeriod` if the worker has become idle or busy, or has received a task since the last turn.
@@ -146,7 +172,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
 
     let receivedCount = isIdle ? tasks.receivedCount : nil
     if receivedCount != idlePeriod.receivedCount {
-      if idlePeriod.readerCheck == .running { readers.reset() }
+      returnToFirstStep()
       // Several queues are all subscribed only after the prioritizer has found them empty, so no delivery is on its
       // way.
       let delay = consumers.count > 1 ? .zero : Self.firstCountDelay
@@ -156,34 +182,90 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     if isIdle, !isThrottled, idlePeriod.readySince == nil { idlePeriod.readySince = timer.turnTime }
   }
 
-  /// Continues the search for readers, and returns nil when the drain may take its second step.
-  private func advanceReaderCheck() -> Verdict? {
-    switch readers.advance() {
+  /// Lets a drain consume again, and gives up what it has found out after its first step.
+  private func returnToFirstStep() {
+    idlePeriod.wantsTasks = true
+    if case .awaitingFirstZero = idlePeriod.phase { return }
+    counter.reset()
+    enter(.awaitingFirstZero)
+  }
+
+  private func enter(_ phase: DrainPhase) {
+    idlePeriod.phase = phase
+    timer.setNeedsAnotherPass()
+  }
+
+  /// Keeps `--idle-timeout` from ending a drain just when a reader or a retry queue returns its tasks.
+  private func restartIdleTimeout() {
+    if idlePeriod.readySince != nil { idlePeriod.readySince = timer.turnTime }
+  }
+
+  private func advanceSearch() -> Verdict {
+    switch counter.advance() {
     case .pending:
-      return .keepRunning
-    case .reader:
-      // `--idle-timeout` must not end the drain just when the reader returns its tasks.
-      if idlePeriod.readySince != nil { idlePeriod.readySince = timer.turnTime }
-      return .keepRunning
-    case .timedOut(let queue):
-      return .readerTimedOut(queue: queue)
-    case .noReader:
-      idlePeriod.readerCheck = .passed
-      return nil
+      break
+    case .awaitingReader:
+      restartIdleTimeout()
+    case .timedOut(let obstacle):
+      return .countTimedOut(obstacle)
+    case .counted(let snapshots):
+      enter(.awaitingFinalZero(snapshots.map(\.family)))
     }
+    return .keepRunning
+  }
+
+  private func advance(_ retryCheck: RetryCheck) -> Verdict {
+    var check: RetryCheck = retryCheck
+    let outcome: RetryCheck.Outcome = check.advance()
+    idlePeriod.phase = .checkingRetries(check)
+    switch outcome {
+    case .keepRunning:
+      break
+    case .beganWaiting:
+      idlePeriod.wantsTasks = true
+      for retries in check.retries where !retries.hasOtherConsumer {
+        let isNews: Bool = announcedQueues.insert(retries.queue).inserted
+        if isNews { report(.awaitingRetries(queue: retries.queue, count: retries.count)) }
+      }
+    case .queuesChanged:
+      returnToFirstStep()
+      restartIdleTimeout()
+      idlePeriod.hasVerifiedZero = false
+      idlePeriod.nextCountTime = timer.turnTime
+    case .mayExit:
+      return .noTasksLeft
+    case .timedOut(let obstacle):
+      return .countTimedOut(obstacle)
+    }
+    return .keepRunning
+  }
+
+  /// Ends a drain whose work queues are empty, unless it must first count the retries of other runs.
+  private func finishSecondStep(families: [QueueFamily], retries: RetryCalendar) -> Verdict {
+    let hasRetryQueue: Bool = families.contains { $0.members.contains { $0.role == .retry } }
+    // A retry of this worker decides the exit code, whatever other runs have left.
+    guard hasRetryQueue, retries.scheduledCount(after: timer.currentTime()) == 0 else { return .noTasksLeft }
+    // A throttled drain has no consumer, and must not get one during the check.
+    idlePeriod.wantsTasks = false
+    enter(
+      .checkingRetries(
+        RetryCheck(
+          families: families, counter: counter, waitsForRetries: limits.waitsForRetries, timer: timer)))
+    return .keepRunning
   }
 
   /// Judges the responses to the last passive declares, and sends the next ones when they are due.
-  private func advanceDrain(retries: RetryCalendar, requeueDeadline: Instant) -> Verdict {
+  private func advanceCounts(retries: RetryCalendar, requeueDeadline: Instant) -> Verdict {
     guard !consumers.contains(where: \.isStatusPending) else { return .keepRunning }
     if let retryTime = nextAwaitedRetry(in: retries) {
-      idlePeriod.wantsTasks = true
-      idlePeriod.readerCheck = .notBegun
+      returnToFirstStep()
       idlePeriod.nextCountTime = retryTime
     }
     if idlePeriod.nextCountTime == nil { scheduleCountUnlessEmpty(requeueDeadline: requeueDeadline) }
-    guard idlePeriod.readerCheck != .running else { return .keepRunning }
-    guard let nextCountTime = idlePeriod.nextCountTime else { return .noTasksLeft }
+    guard let nextCountTime = idlePeriod.nextCountTime else {
+      guard case .awaitingFinalZero(let families) = idlePeriod.phase else { return .keepRunning }
+      return finishSecondStep(families: families, retries: retries)
+    }
     // The count behind a `basic.get` waits for the response, by which a busy queue has caught up.
     guard !consumers.contains(where: \.isStatusPending) else { return .keepRunning }
 
@@ -201,9 +283,8 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   private func scheduleCountUnlessEmpty(requeueDeadline: Instant) {
     let isThrottled = idlePeriod.readySince == nil
     if consumers.contains(where: { $0.readyCount > 0 }) {
-      idlePeriod.wantsTasks = true
+      returnToFirstStep()
       idlePeriod.hasVerifiedZero = false
-      idlePeriod.readerCheck = .notBegun
       idlePeriod.nextCountTime =
         timer.turnTime + (isThrottled ? Self.throttledCountInterval : Self.countInterval)
       return
@@ -216,9 +297,9 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     if mayMissRequeuedTask || (missesOwnConsumer && idlePeriod.doubtCount < Self.maxDoubts) {
       idlePeriod.doubtCount += 1
       idlePeriod.nextCountTime = timer.turnTime + Self.countInterval
-    } else if idlePeriod.readerCheck == .notBegun {
-      idlePeriod.readerCheck = .running
-      timer.setNeedsAnotherPass()
+    } else if case .awaitingFirstZero = idlePeriod.phase {
+      counter.beginSearch()
+      enter(.searchingForReaders)
     } else if idlePeriod.expectsSubscriptions {
       idlePeriod.wantsTasks = false
       idlePeriod.nextCountTime = timer.turnTime

@@ -8,7 +8,7 @@ package struct RunLimits: Equatable, Sendable {
   package var idleTimeout: Duration?
   /// The time after its start at which the worker begins to shut down.
   package var maxTime: Duration?
-  /// Whether a drain also waits for the retries that this worker has scheduled.
+  /// Whether a drain also waits for its own retries, and for those of other runs if it is the last consumer.
   package var waitsForRetries: Bool = false
 
   package init() {}

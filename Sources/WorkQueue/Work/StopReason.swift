@@ -7,8 +7,8 @@ package enum StopReason: Equatable, Sendable {
   case limitReached
   /// The probe of `--pause-after` has failed in a drain, which does not wait for the failures to end.
   case tooManyFailures(taskCount: Int)
-  /// A drain has waited in vain for a reader that may hold tasks of this queue.
-  case readerTimedOut(queue: String)
+  /// A drain has tried in vain to find out whether tasks are left.
+  case countTimedOut(DrainObstacle)
   /// The command cannot be run; `isTemporary` if memory or processes are short, or the program's file is being written.
   case unrunnable(String, isTemporary: Bool)
   /// An error of the broker that a new connection would not fix, or that has lasted too long.
@@ -17,7 +17,7 @@ package enum StopReason: Equatable, Sendable {
   /// Whether the worker can do nothing more for its tasks, and so does not wait for redeliveries.
   var isFailure: Bool {
     switch self {
-    case .signal, .limitReached, .tooManyFailures, .readerTimedOut: false
+    case .signal, .limitReached, .tooManyFailures, .countTimedOut: false
     case .unrunnable, .failure: true
     }
   }

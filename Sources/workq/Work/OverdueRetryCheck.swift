@@ -7,21 +7,11 @@ internal import WorkQueue
 /// The worker cannot tell whether another worker has run such a retry. Only a work queue without ready tasks shows
 /// that, so the check counts the tasks once the worker has disconnected, and has requeued those that it had prefetched.
 enum OverdueRetryCheck {
-  /// How long the count may delay the worker's exit, for each broker, so that the count can pass a silent node.
-  ///
-  /// This time also outlasts the verification of a quorum queue's count of zero.
-  private static let timeoutPerBroker: Duration = .seconds(5)
-
   static func throwIfRetryMayWait(counts: TaskCounts, settings: Settings) throws(Failure) {
     guard settings.work.failsOnRetry, !counts.overdueRetriesByQueue.isEmpty else { return }
     var doubtfulRetries: [String: Int] = counts.overdueRetriesByQueue
-    var settings: Settings = settings
-    // With a longer `--connect-timeout`, one silent node would use up the time of the other brokers.
-    settings.connection.connectTimeout = min(settings.connection.connectTimeout, timeoutPerBroker)
     do {
-      let brokers: BrokerList = try settings.connection.resolveBrokers(console: settings.output.console)
-      let timeout: Duration = timeoutPerBroker * brokers.addresses.count
-      try settings.withConnection(for: "work", by: .after(timeout)) { connection, _ in
+      try settings.withConnectionAfterRun { connection in
         doubtfulRetries = try doubtfulRetries.filter { queue, _ in
           let status: Queue.Status? = try Connection.verifiedStatus(ofQueue: queue, on: &connection)
           return (status?.readyCount ?? 0) > 0

@@ -1,3 +1,4 @@
+internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
@@ -7,6 +8,7 @@ internal import WorkQueue
 struct RunVerdict {
   let reason: StopReason
   let counts: TaskCounts
+  let findings: DrainFindings
   let options: Worker.Options
   let settings: Settings
 
@@ -21,7 +23,14 @@ struct RunVerdict {
       try OverdueRetryCheck.throwIfRetryMayWait(counts: counts, settings: settings)
     }
     try throwIfOutputIsIncomplete()
-    try throwIfDrainLeavesTasks()
+    if case .countTimedOut(let obstacle) = reason { throw Self.failure(for: obstacle) }
+    guard reason == .limitReached, options.limits.drains else { return }
+    if settings.work.failsOnRetry { try throwIfOtherRetriesAreLeft(status: .tasksFailed) }
+    try StrandedTaskCheck.throwIfTasksAreAside(
+      of: options.queues, registry: findings.registry, settings: settings)
+    guard !options.limits.waitsForRetries else { return }
+    try throwIfOwnRetriesAreLeft()
+    try throwIfOtherRetriesAreLeft(status: .temporaryFailure)
   }
 
   private func throwIfCommandCannotWork() throws(Failure) {
@@ -78,27 +87,51 @@ struct RunVerdict {
     throw Failure(.cannotCreate, message: "\(subject) incomplete after a stall, although the tasks are done")
   }
 
-  private func throwIfDrainLeavesTasks() throws(Failure) {
-    if case .readerTimedOut(let queue) = reason {
-      throw Failure(
-        .temporaryFailure,
-        message:
-          "tasks may be left: another command has been reading '\(queue)' for \(ReadingLock.timeout.formatted) "
-          + "(try again when it has ended)")
-    }
+  // MARK: What a drain leaves
+
+  private static func failure(for obstacle: DrainObstacle) -> Failure {
+    let duration: String = ReadingLock.timeout.formatted
+    let cause: String =
+      switch obstacle {
+      // RabbitMQ with Khepri keeps the exclusive queues of a dead node.
+      case .reader(let queue):
+        "another command has been reading '\(queue)' for \(duration), or was reading it through a node that is down "
+          + "(try again when the command has ended, or the node is back)"
+      case .noAnswer(let error):
+        "they could not be counted for \(duration): \(error.fullDescription) (try again later)"
+      }
+    return Failure(.temporaryFailure, message: "tasks may be left: \(cause)")
+  }
+
+  private func throwIfOwnRetriesAreLeft() throws(Failure) {
     let count: Int = counts.leftRetryCount
-    guard reason == .limitReached, options.limits.drains, !options.limits.waitsForRetries, count > 0 else {
-      return
-    }
+    guard count > 0 else { return }
     let tasks: String = "\(NumberFormat.taskCount(count)) failed, and \(count == 1 ? "is" : "are")"
+    let message: String =
+      options.retryPolicy.retriesByBroker
+      ? "\(tasks) left to the broker for a retry" : "\(tasks) scheduled for retry\(retryRemedy)"
+    throw Failure(.temporaryFailure, message: message)
+  }
+
+  /// Throws if the drain was the last consumer of a queue whose retries other runs have scheduled.
+  private func throwIfOtherRetriesAreLeft(status: ExitStatus) throws(Failure) {
+    let phrases: [String] = findings.retries.filter { !$0.hasOtherConsumer }.map {
+      "\(NumberFormat.taskCount($0.count)) of '\($0.queue)' \($0.count == 1 ? "is" : "are") scheduled for retry"
+    }
+    guard !phrases.isEmpty else { return }
+    var failure: Failure = Failure(
+      status, message: "\(phrases.joined(separator: ", ")), and no other worker is left\(retryRemedy)")
+    failure.obeysQuiet = counts == TaskCounts()
+    throw failure
+  }
+
+  /// The advice on retries that are left, with a leading space; empty if the worker has followed it already.
+  private var retryRemedy: String {
+    guard !options.limits.waitsForRetries else { return "" }
     // The idle timeout would end the wait for a later retry.
     let remedy: String =
       options.limits.idleTimeout == nil
       ? "add --wait-for-retries" : "use --wait-for-retries instead of --idle-timeout"
-    let message: String =
-      options.retryPolicy.retriesByBroker
-      ? "\(tasks) left to the broker for a retry"
-      : "\(tasks) scheduled for retry (to run retries before the exit, \(remedy))"
-    throw Failure(.temporaryFailure, message: message)
+    return " (to run retries before the exit, \(remedy))"
   }
 }

@@ -165,13 +165,16 @@ extension Work {
         .flag(
           "drain", aliases: ["burst"], common: true,
           summary: "Exit once empty, without waiting for retries",
-          details:
-            "If the queue is empty, but this worker leaves a retry, the exit code is 75. To run its retries, too, add --wait-for-retries."
+          details: """
+            The exit code is 75 if this worker leaves a retry that it has scheduled, or any retry if no other \
+            worker is left. To run these retries, too, add --wait-for-retries.
+            """
         ) { $0.work.worker.limits.drains = true },
         .flag(
-          "wait-for-retries", common: true, summary: "With --drain: also run this worker's retries",
+          "wait-for-retries", common: true, summary: "With --drain: also run the retries",
           details: """
-            If a retry has not arrived 10 s after it was due, the worker exits without it. After an outage of the \
+            The worker waits for its own retries, and if no other worker is left, for those of earlier runs. If one \
+            of its own has not arrived 10 s after it was due, the worker exits without it. After an outage of the \
             broker, the worker allows 200 s.
             """,
           needs: ["drain"]

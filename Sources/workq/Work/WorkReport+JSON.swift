@@ -101,6 +101,8 @@ extension WorkReport {
       [.event: "late_retries", .tasks: count, .seconds: HiddenRetries.maxDuration]
     case .awaitingReader(let queue):
       [.event: "awaiting_reader", .queue: queue, .seconds: ReadingLock.timeout]
+    case .awaitingRetries(let queue, let count):
+      [.event: "awaiting_retries", .queue: queue, .tasks: count]
     case .sideJobRefused(let job, let error):
       [.event: "refused", .error: "cannot \(Self.description(of: job)): \(error.detail)"]
     case .consumerCancelled(let queue): [.event: "cancelled", .queue: queue]
@@ -217,7 +219,7 @@ extension WorkReport {
     var object: JSONObject = [.event: "stopping", .tasks: runningCount, .released: releasedCount]
     switch reason {
     case .signal(let signal): object[.signal] = signal
-    case .limitReached, .tooManyFailures, .readerTimedOut: break
+    case .limitReached, .tooManyFailures, .countTimedOut: break
     case .unrunnable(let reason, _): object[.error] = reason
     case .failure(let error): object[.error] = error.detailWithRemedy
     }

@@ -159,6 +159,9 @@ struct WorkReport {
       console.debug("ps, cancel and pause do not reach this worker: \(reason)")
     case .creatingQueue(let queue, isAgain: false): console.debug("'\(queue)' does not exist: creating it")
     case .queueSetup(let event): event.report(to: console)
+    case .awaitingRetries(let queue, let count):
+      console.info(
+        "waiting for \(NumberFormat.taskCount(count)) of '\(queue)' that another run has scheduled for retry")
     case .state(let state):
       console.alwaysWarn(
         "\(state.connectionSummary), consuming \(options.quotedQueueNames) for \(state.uptime.formatted): \(state.taskSummary)"
@@ -229,7 +232,7 @@ struct WorkReport {
     }
     switch reason {
     case .signal: console.warning(message)
-    case .tooManyFailures, .readerTimedOut, .unrunnable, .failure:
+    case .tooManyFailures, .countTimedOut, .unrunnable, .failure:
       // The reason is printed when the worker exits, so this message is needed only if it mentions tasks.
       if runningCount + releasedCount > 0 { console.warning(message) }
     case .limitReached: console.debug(message)

@@ -52,7 +52,7 @@ import Testing
     let drain = Program.workq(["work"] + operands + ["--drain", "--", "cat"]).at(host.broker)
     var screen = ""
     try waitUntil("the drain gives the advice") {
-      screen = try drain.inTerminal().succeed().output
+      screen = try drain.inTerminal().run().output
       return screen.contains(advice)
     }
     #expect(!screen.contains(Self.note), "\(screen)")

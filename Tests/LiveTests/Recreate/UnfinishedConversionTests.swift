@@ -32,9 +32,13 @@ import Testing
   }
 
   @Test(.everyVersion, arguments: ["classic", "quorum"])
-  func `an interrupted change fails a wait and a save, and other commands warn`(type: String) throws {
+  func `an interrupted change fails a wait, a drain and a save, and other commands warn`(type: String) throws
+  {
     try putTasksAside(type: type)
-    for line in ["wait q", "peek q --all --json", "peek q --all --grep 1"] {
+    for line in [
+      "wait q", "peek q --all --json", "peek q --all --grep 1", "work -q q --drain --quiet",
+      "work -q r --also q --drain --wait-for-retries",
+    ] {
       try expectRun(line, status: 75, says: notice)
     }
     for line in ["status q", "purge q --all --force --quiet"] { try expectRun(line, status: 0, says: notice) }
@@ -65,6 +69,7 @@ import Testing
     try putTasksAside(of: "q.failed")
     let notice = "'q.failed.converting' has 3 tasks of an unfinished --recreate"
     for line in ["wait q", "peek q --all"] { try expectRun(line, status: 75, says: notice) }
+    try host.sh("workq work -q q --drain")
     for line in ["status q", "failed q", "retry q", "purge q --all --force"] {
       try expectRun(line, status: 0, says: notice)
     }
@@ -81,7 +86,9 @@ import Testing
     let notice = "'q.converting' may have tasks of a running --recreate"
     try waiter.waitForError(notice)
     try expectRun("peek q --all", status: 75, says: notice)
-    try host.sh("workq declare q --type \(type); workq publish -q q a")
+    try host.sh("workq declare q --type \(type)")
+    try expectRun("work -q q --drain", status: 75, says: notice)
+    try host.sh("workq publish -q q a")
     lock.signal(SIGKILL)
     try waiter.waitForOutput(#""waiting":1"#)
     try host.sh("workq work -q q --count 1 -- true")
@@ -107,7 +114,10 @@ import Testing
   func `a user's own queue with that name changes nothing`(properties: String) throws {
     try host.sh(
       "workq declare q; workq declare q.converting --type \(properties); workq publish -q q.converting film")
-    #expect(try !host.sh("workq wait q; workq peek q --all; workq status q").error.contains("converting"))
+    #expect(
+      try !host.sh("workq wait q; workq peek q --all; workq status q; workq work -q q --drain").error
+        .contains(
+          "converting"))
   }
 
   @Test(.everyVersion, arguments: ["classic", "quorum"])

@@ -81,6 +81,17 @@ import Testing
     #expect(result.outputLines == ["\(signal) False"], "\(result.error)")
   }
 
+  // MARK: --max-time
+
+  @Test(arguments: types) func `a drain that --max-time ends names the tasks that wait`(type: String) throws {
+    try fill(type: type, with: ["1", "2", "3"])
+    let options = ["--drain", "--max-time", "5s", "--rate", "1/h"]
+    let result = try worker(queue, options, script: "true").succeed()
+    let line = "workq: --max-time has ended the drain, with 2 tasks waiting in '\(queue)'\n"
+    #expect(result.error.hasSuffix(line), "\(result.error)")
+    try expect(worker(queue, options + ["--quiet"], script: "true").succeed().error, equals: "")
+  }
+
   // MARK: Retries
 
   @Test(arguments: types) func `a drain that leaves its retry exits with 75, and says so`(type: String) throws
@@ -91,8 +102,6 @@ import Testing
     #expect(
       result.error == "workq: 1 task failed, and is scheduled for retry "
         + "(to run retries before the exit, add --wait-for-retries)\n")
-    // The retry is not that of the next worker.
-    try worker(queue, ["--drain"], script: "true").succeed()
   }
 
   @Test(arguments: [

@@ -137,12 +137,13 @@ import Testing
   /// With `--count 4`, the drain ends first, and has seen the empty queue itself.
   @Test(arguments: [("3", 1), ("4", 0)] as [(String, Int32)])
   func `a count that fails leaves the doubt only after a limit`(count: String, status: Int32) throws {
-    let proxy = try FaultProxy(to: .shared)
-    defer { proxy.stop() }
-    let broker = Broker.shared.with(url: proxy.url(of: .shared))
+    let user = freshQueue("user")
+    try Broker.shared.addUser(user, password: "secret")
+    defer { try? Broker.shared.deleteUser(user) }
+    let broker = Broker.shared.with(url: Broker.shared.url.replacing("guest:guest@", with: "\(user):secret@"))
     let worker = try startWorker(["--drain", "--count", count, "--fail-on-retry"], at: broker)
     try takeRetry()
-    proxy.refuse(true)
+    try Broker.shared.limit(user: user, "max-connections", to: 0)
     let result = try finish(worker)
     #expect(result.status == status, "\(result.error)")
     #expect(result.error.contains("\(Self.doubt): ") == (status == 1), "\(result.error)")

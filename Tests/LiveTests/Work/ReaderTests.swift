@@ -65,8 +65,9 @@ import Testing
     let result = try drain("q", "--quiet").run()
     #expect(result.status == 75)
     #expect(
-      result.error == "workq: tasks may be left: another command has been reading 'q' for 30 s "
-        + "(try again when it has ended)\n")
+      result.error
+        == "workq: tasks may be left: another command has been reading 'q' for 30 s, or was reading it "
+        + "through a node that is down (try again when the command has ended, or the node is back)\n")
   }
 
   @Test func `a signal ends a drain that waits for a reader`() throws {
@@ -83,6 +84,57 @@ import Testing
     try fill("q", type: type, with: [])
     let workers = try (1...12).map { _ in try drain("q", "--quiet").start() }
     try expect(workers.map { try $0.end().status }, equals: Array(repeating: 0, count: 12))
+  }
+
+  @Test func `drains that end together do not take each other for readers`() throws {
+    try fill("q", type: "classic", with: [])
+    let workers = try (1...40).map { _ in try drain("q").start() }
+    try expect(Set(workers.map { try $0.end().error }), equals: [""])
+    try expect(host.logLines(with: "resource_locked"), equals: [])
+  }
+
+  @Test func `a drain does not miss the retry of another run that a reader holds`() throws {
+    try fill("q", type: "classic", with: ["1"])
+    try host.sh("workq work q --count 1 --retry-delay 1h -- false")
+    let reader = try startReader(of: "q.retry.3600000ms")
+    let worker = try drain("q").start()
+    try worker.waitForError("another command that reads 'q.retry.3600000ms'")
+    reader.signal(SIGKILL)
+    try expect(worker.end().status, equals: 75)
+  }
+
+  /// Starts a drain behind a proxy, and returns when the drain runs a task that lasts until the gate is opened.
+  private func startGatedDrain(behind proxy: FaultProxy, gate: NamedPipe) throws -> RunningProgram {
+    let queue = try host.unregisteredQueue()
+    try publish(["1"], to: queue, at: host.broker)
+    let drain = try worker(queue, ["--drain", "-v"], script: "read line <'\(gate.path)'")
+      .at(host.broker.with(url: proxy.url(of: host.broker))).start()
+    try drain.waitForStart(of: 1)
+    return drain
+  }
+
+  @Test func `a drain looks for readers again if that connection is lost`() throws {
+    let proxy = try FaultProxy(to: host.broker)
+    defer { proxy.stop() }
+    let gate = try NamedPipe()
+    let drain = try startGatedDrain(behind: proxy, gate: gate)
+    proxy.refuse(true)
+    try gate.write("\n")
+    try drain.waitForError("counting again")
+    proxy.refuse(false)
+    try expect(drain.end().status, equals: 0)
+  }
+
+  @Test(.slow, .long) func `a drain exits with 75 if its look for readers gets no answer`() throws {
+    let proxy = try FaultProxy(to: host.broker)
+    defer { proxy.stop() }
+    let gate = try NamedPipe()
+    let drain = try startGatedDrain(behind: proxy, gate: gate)
+    proxy.freezeNewConnections()
+    try gate.write("\n")
+    let result = try drain.end()
+    #expect(result.status == 75)
+    #expect(result.error.contains("tasks may be left: they could not be counted for 30 s"), "\(result.error)")
   }
 
   // MARK: Waits
@@ -124,7 +176,14 @@ import Testing
     }
   }
 
-  @Test func `at a limit on queues, a drain and a wait assume no reader`() throws {
+  @Test func `at a limit on connections, a drain assumes no reader`() throws {
+    try fill("task_queue", type: "classic")
+    try waitUntil("the publisher has left") { try Broker.shared.connectionCount(in: host.name) == 0 }
+    try Broker.shared.limit(virtualHost: host.name, "max-connections", to: 1)
+    try expect(drain("task_queue").succeed().outputLines, equals: ["1", "2", "3"])
+  }
+
+  @Test func `at a limit on queues, a drain and a wait still end`() throws {
     try fill("task_queue", type: "classic")
     try Broker.shared.limit(virtualHost: host.name, "max-queues", to: 1)
     try expect(drain("task_queue").succeed().outputLines, equals: ["1", "2", "3"])

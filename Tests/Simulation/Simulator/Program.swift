@@ -38,6 +38,8 @@ final class Program {
   var unrunTaskCount: Int = 0
   /// For each queue that the program has ceased to consume, the time of its last `basic.cancel` or `basic.get`.
   var lastPollTimes: [String: Time] = [:]
+  /// For each queue, the time of the program's last passive declare.
+  var lastCountTimes: [String: Time] = [:]
   /// For each other program, when the broker last passed one of its direct replies on to this program.
   var lastReplyTimes: [ObjectIdentifier: Time] = [:]
   /// When the program last began to read the list of queues.

@@ -154,9 +154,11 @@ struct RandomStory {
     add(stopTime, .signal(SIGTERM, program: "worker"))
     if random.roll(0.2) { add(stopTime + nextDuration(0.001, 100), .signal(SIGTERM, program: "worker")) }
     if random.roll(0.2) {
+      // This drain meets the retries that the first worker has left.
+      let drain = ["work", "-q", "q", "--drain"] + (random.roll(0.5) ? ["--wait-for-retries"] : [])
       add(
         stopTime + nextDuration(0.01, 10),
-        .run("next", isService: true, arguments: ["work", "-q", "q", "--drain", "--", "true"], input: nil))
+        .run("next", isService: true, arguments: drain + ["--", "true"], input: nil))
     }
     addControlRequests()
   }

@@ -11,7 +11,7 @@ import Testing
     let worker: WorkerFixture
     let consumer: FakeConsumer
     let monitor: ExitMonitor<FakeConsumer>
-    let readers = FakeReaderFinder()
+    let counter = FakeFamilyCounter()
     var retries = RetryCalendar()
     var requeueDeadline = Instant.past
 
@@ -24,9 +24,9 @@ import Testing
       consumer = FakeConsumer(worker.queues[0])
       consumer.isSubscribed = true
       monitor = ExitMonitor(
-        consumers: [consumer], readers: readers, limits: worker.environment.options.limits,
+        consumers: [consumer], counter: counter, limits: worker.environment.options.limits,
         tasks: worker.tasks,
-        gates: worker.gates, timer: worker.timer)
+        gates: worker.gates, timer: worker.timer, report: { _ in })
       evaluate()
     }
 
@@ -42,9 +42,25 @@ import Testing
       evaluate(after: .milliseconds(250))
       try #require(consumer.isDeclarePending)
       consumer.respond(ready: ready, consumers: consumers)
-      let verdict = evaluate()
-      // The search for readers takes a second pass.
-      return verdict == .keepRunning ? evaluate() : verdict
+      return settle()
+    }
+
+    /// Applies as many passes as a drain needs to go from one phase through the next.
+    @discardableResult
+    func settle(after duration: Duration = .zero) -> ExitMonitor<FakeConsumer>.Verdict {
+      var verdict = evaluate(after: duration)
+      for _ in 1...2 where verdict == .keepRunning { verdict = evaluate() }
+      return verdict
+    }
+
+    /// Takes both steps of a drain whose search finds a retry queue, and returns the verdict after the first recount.
+    @discardableResult
+    func reachRetryCheck(finding snapshot: FamilySnapshot) throws -> ExitMonitor<FakeConsumer>.Verdict {
+      counter.result = .counted([snapshot])
+      try count(ready: 0)
+      consumer.isSubscribed = false
+      #expect(counter.recounts.isEmpty, "the drain would count its own consumer")
+      return try count(ready: 0, consumers: 0)
     }
   }
 
@@ -84,28 +100,28 @@ import Testing
       limits.drains = true
       limits.idleTimeout = .seconds(5)
     }
-    scene.readers.finding = .reader
+    scene.counter.result = .awaitingReader
     try scene.count(ready: 0)
     #expect(scene.evaluate(after: .seconds(20)) == .keepRunning)
     #expect(scene.monitor.wantsTasks)
-    scene.readers.finding = .noReader
-    #expect(scene.evaluate() == .keepRunning)
+    scene.counter.result = .counted([])
+    #expect(scene.settle() == .keepRunning)
     #expect(!scene.monitor.wantsTasks)
   }
 
   @Test func `a delivery ends the search for readers`() throws {
     let scene = Scene { $0.drains = true }
-    scene.readers.finding = .reader
+    scene.counter.result = .awaitingReader
     try scene.count(ready: 0)
     scene.worker.deliver("no dots")
     scene.evaluate()
-    #expect(!scene.readers.isSearching)
+    #expect(!scene.counter.isCounting)
   }
 
   @Test func `a drain ends when a reader has outlasted the search`() throws {
     let scene = Scene { $0.drains = true }
-    scene.readers.finding = .timedOut(queue: "q")
-    try expect(scene.count(ready: 0), equals: .readerTimedOut(queue: "q"))
+    scene.counter.result = .timedOut(.reader(queue: "q"))
+    try expect(scene.count(ready: 0), equals: .countTimedOut(.reader(queue: "q")))
   }
 
   @Test func `a drain looks for readers again after its second count has found a task`() throws {
@@ -115,7 +131,44 @@ import Testing
     try scene.count(ready: 1)
     scene.consumer.isSubscribed = true
     try scene.count(ready: 0)
-    #expect(scene.readers.searchCount == 2)
+    #expect(scene.counter.searchCount == 2)
+  }
+
+  @Test func `a drain counts the retries of other runs without a consumer, and beyond its idle timeout`()
+    throws
+  {
+    let scene = Scene { limits in
+      limits.drains = true
+      limits.idleTimeout = .seconds(1)
+    }
+    try expect(scene.reachRetryCheck(finding: FamilySnapshot(retries: 2)), equals: .keepRunning)
+    #expect(!scene.monitor.wantsTasks)
+    #expect(scene.settle(after: .seconds(5)) == .noTasksLeft)
+    #expect(scene.monitor.countedRetries == [CountedRetries(queue: "q", count: 2, hasOtherConsumer: false)])
+  }
+
+  @Test func `a drain with a retry of its own does not count those of other runs`() throws {
+    let scene = Scene { $0.drains = true }
+    scene.retries.add(Message(body: []), of: "q", after: .seconds(60), from: scene.worker.timer.turnTime)
+    try expect(scene.reachRetryCheck(finding: FamilySnapshot(retries: 2)), equals: .noTasksLeft)
+    #expect(scene.counter.recounts.isEmpty)
+  }
+
+  @Test func `a drain consumes while it waits for the retries of other runs, and then searches anew`() throws
+  {
+    let scene = Scene { limits in
+      limits.drains = true
+      limits.waitsForRetries = true
+    }
+    try scene.reachRetryCheck(finding: FamilySnapshot(retries: 1))
+    #expect(scene.settle(after: .seconds(1)) == .keepRunning)
+    #expect(scene.monitor.wantsTasks)
+    scene.consumer.isSubscribed = true
+    scene.counter.result = .counted([FamilySnapshot(retries: 0, consumers: 1)])
+    #expect(scene.evaluate(after: .seconds(2)) == .keepRunning)
+    #expect(scene.monitor.countedRetries.isEmpty)
+    try scene.count(ready: 0)
+    #expect(scene.counter.searchCount == 2)
   }
 
   @Test func `a drain subscribes again when the second count finds a task`() throws {

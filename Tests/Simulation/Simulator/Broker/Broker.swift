@@ -123,12 +123,21 @@ final class Broker {
     if queues[name] == nil, !isBeingDeleted(name) {
       create(name, arguments: arguments, owner: isExclusive ? channel.connection : nil)
     }
-    if !isPassive { queues[name]?.recordUse() }
+    if isPassive {
+      channel.connection.program.lastCountTimes[name] = world.now
+    } else {
+      queues[name]?.recordUse()
+    }
     guard !isNoWait else { return }
     let queue = queues[name]
     sendDeclareOk(
       for: name, readyCount: queue?.ready.count ?? 0, consumerCount: queue?.reportedConsumers.count ?? 0,
       on: channel)
+  }
+
+  /// Returns whether the reader of a `read` event has the exclusive queue with this name.
+  func isLockOfSlowReader(_ name: String) -> Bool {
+    queues.values.contains { $0.readingEndTime >= world.now && $0.isReadersLock(name) }
   }
 
   /// Returns the error with which `queue.declare` fails, or nil if it succeeds.
@@ -142,9 +151,7 @@ final class Broker {
       guard !isPassive, queue.arguments != arguments else { return nil }
       return BrokerError(.preconditionFailed, inequivalenceText(of: queue, arguments: arguments))
     }
-    if queues.values.contains(where: { $0.readingEndTime >= world.now && $0.isReadersLock(name) }) {
-      return .locked(queue: name)
-    }
+    if isLockOfSlowReader(name) { return .locked(queue: name) }
     guard !isBeingDeleted(name) else { return nil }
     guard !isPassive else { return .notFound(queue: name) }
     if arguments["x-max-age"] == "none" {

@@ -219,6 +219,7 @@ final class BrokerChannel: CustomStringConvertible {
     let flags = reader.flags()
     let isOnlyIfEmpty = flags[1]
     let isNoWait = flags[2]
+    guard !broker.isLockOfSlowReader(name) else { return close(.locked(queue: name), cause: .delete) }
     guard let queue = broker.queues[name] else {
       if !isNoWait { send(.deleteOk) { $0.number(UInt32(0)) } }
       return

@@ -116,6 +116,7 @@ final class BrokerConsumer {
   let prefetch: Int
   /// The value of `x-priority`; a consumer gets messages only while all with a higher priority have no room.
   let priority: Int
+  let startTime: Time
   var unackedCount = 0
   /// The number of messages that a stream has delivered to this consumer.
   var streamOffset = 0
@@ -129,6 +130,7 @@ final class BrokerConsumer {
     self.requiresAcks = requiresAcks
     self.prefetch = prefetch
     self.priority = priority
+    startTime = queue.broker.world.now
   }
 
   /// Whether the queue has removed a consumer that its channel still has.

@@ -29,6 +29,8 @@ final class BrokerQueue {
   /// The unacked deliveries by the sequence numbers of their messages.
   private(set) var unacked: [Int: UnackedDelivery] = [:]
   private(set) var consumers: [BrokerConsumer] = []
+  /// For each program, when its last consumer of this queue ended.
+  private(set) var lastConsumerEndTimes: [ObjectIdentifier: Time] = [:]
   private var addedCount = 0
   /// The number of enqueues and deliveries so far, from which `SourceQueue` tells whether others used the queue.
   private(set) var useCount = 0
@@ -200,7 +202,10 @@ final class BrokerQueue {
     deliver()
   }
 
-  func remove(_ consumer: BrokerConsumer) { consumers.removeAll { $0 === consumer } }
+  func remove(_ consumer: BrokerConsumer) {
+    consumers.removeAll { $0 === consumer }
+    lastConsumerEndTimes[ObjectIdentifier(consumer.channel.connection.program)] = broker.world.now
+  }
 
   /// The consumers that `queue.declare-ok` counts; a quorum queue includes cancelled ones with unsettled deliveries.
   var reportedConsumers: [BrokerConsumer] {

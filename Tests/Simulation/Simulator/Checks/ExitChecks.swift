@@ -14,13 +14,50 @@ extension Checks {
     if mayHaveGivenUpOnReader(program) { return [ExitCode.ok, ExitCode.temporaryFailure] }
     guard !program.has("--wait-for-retries") else { return [ExitCode.ok] }
     let endsOnEmptyQueue = !program.has("--count", "--max-time", "--max-failures")
-    if endsOnEmptyQueue, scheduledRetryCount(of: program) > 0 { return [ExitCode.temporaryFailure] }
+    let duty = retryDuty(of: program)
+    if endsOnEmptyQueue, scheduledRetryCount(of: program) > 0 || duty == .certain {
+      return [ExitCode.temporaryFailure]
+    }
     // A worker does not learn that another worker has run its retry.
     let hasUnfinishedTask = player.ledger.inOrder.contains { task in
       task.runs.last { $0.program === program }.map { $0.result != .succeeded && $0.result != .parked }
         ?? false
     }
-    return hasUnfinishedTask ? [ExitCode.ok, ExitCode.temporaryFailure] : [ExitCode.ok]
+    return hasUnfinishedTask || duty != .none ? [ExitCode.ok, ExitCode.temporaryFailure] : [ExitCode.ok]
+  }
+
+  /// Whether a drain answers for retries, whoever has scheduled them, because their queue has no other consumer.
+  private enum RetryDuty: Comparable {
+    case none
+    /// Retries or consumers have come or gone since the drain cancelled its consumer.
+    case possible
+    case certain
+  }
+
+  private func retryDuty(of program: Program) -> RetryDuty {
+    guard !program.has("--retry-by") else { return .none }
+    let duties = player.broker.queuesInOrder.filter { program.consumes($0) }.map { queue -> RetryDuty in
+      let cancelTime = program.lastPollTimes[queue.name] ?? program.startTime
+      let retryQueues = retryQueues(of: queue)
+      let mayHaveRetry = retryQueues.contains { !$0.tasks.isEmpty || $0.lastRemovalTime >= cancelTime }
+      guard mayHaveRetry, !queue.consumers.contains(where: { $0.startTime < cancelTime }) else {
+        return .none
+      }
+      let hasOldRetry = retryQueues.flatMap(\.ready).contains {
+        $0.waitingSince + Self.maxTimeOfLateTask < min(cancelTime, program.lastListReadTime ?? cancelTime)
+      }
+      let mayHaveConsumer =
+        !queue.reportedConsumers.isEmpty || queue.lastRemovalTime > cancelTime
+        || queue.lastConsumerEndTimes.contains {
+          $0.key != ObjectIdentifier(program) && $0.value >= cancelTime
+        }
+      return hasOldRetry && !mayHaveConsumer ? .certain : .possible
+    }
+    return duties.max() ?? .none
+  }
+
+  private func retryQueues(of queue: BrokerQueue) -> [BrokerQueue] {
+    player.broker.queuesInOrder.filter { $0.name.hasPrefix("\(queue.name).retry.") }
   }
 
   /// Returns the number of tasks that wait for a retry after a run in a worker.
@@ -62,9 +99,14 @@ extension Checks {
     else { return }
     let missed = player.broker.queuesInOrder.filter { program.consumes($0) }.flatMap { queue in
       let pollTime = program.lastPollTimes[queue.name] ?? world.now
-      if world.now - pollTime > Self.maxTimeAfterLastPoll {
+      // The counts of retries follow the cancel, and end with a count of the work queue.
+      let hasRetryQueue = player.broker.queuesInOrder.contains {
+        program.consumes($0) && !retryQueues(of: $0).isEmpty
+      }
+      let lookTime = hasRetryQueue ? max(pollTime, program.lastCountTimes[queue.name] ?? .zero) : pollTime
+      if world.now - lookTime > Self.maxTimeAfterLastPoll {
         world.reportViolation(
-          "\(program.name) ends \((world.now - pollTime).text) s after its last look at \(queue.name)")
+          "\(program.name) ends \((world.now - lookTime).text) s after its last look at \(queue.name)")
       }
       let messages = queue.ready + queue.unacked.values.filter(\.isHeldByReader).map(\.message)
       return messages.filter {
@@ -75,6 +117,8 @@ extension Checks {
     let retryCount = program.has("--wait-for-retries") ? scheduledRetryCount(of: program) : 0
     if retryCount > 0 {
       world.reportViolation("\(program.name) ends, and \(retryCount) of its tasks wait for a retry")
+    } else if program.has("--wait-for-retries"), retryDuty(of: program) == .certain {
+      world.reportViolation("\(program.name) ends, and leaves a retry to no other worker")
     }
   }
 }

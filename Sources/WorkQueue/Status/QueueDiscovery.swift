@@ -1,0 +1,36 @@
+internal import AMQP
+
+/// Finds out by passive declares which queues of some families exist; it does no I/O.
+///
+/// The broker logs an error for each missing queue. So the retry queues whose names are only guesses are declared in the
+/// order of their delays, up to the first delay that has no queue. The owner declares the `remainingNames`, and records
+/// the responses, until no name remains.
+struct QueueDiscovery {
+  let families: [QueueFamily]
+  private(set) var responses: [String: QueueResponse] = [:]
+
+  init(families: [QueueFamily]) { self.families = families }
+
+  var remainingNames: [String] { families.flatMap(candidates).map(\.name).filter { responses[$0] == nil } }
+
+  mutating func record(_ response: QueueResponse, for name: String) { responses[name] = response }
+
+  /// Returns the queues of a family that are worth a passive declare, according to the responses so far.
+  func candidates(in family: QueueFamily) -> [QueueFamily.Member] {
+    var members: [QueueFamily.Member] = family.members
+    for retryQueues in family.retryQueuesByDelay {
+      members += retryQueues
+      guard retryQueues.contains(where: mayExist) else { break }
+    }
+    return Set(members).sorted()
+  }
+
+  /// Returns false if a queue has no response yet, is missing, or may not be inspected.
+  func mayExist(_ member: QueueFamily.Member) -> Bool {
+    switch responses[member.name] {
+    case nil: false
+    case .success: true
+    case .failure(let error): ![.notFound, .accessRefused].contains(error.kind) && !error.isCausedByRequest
+    }
+  }
+}

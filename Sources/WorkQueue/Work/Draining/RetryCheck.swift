@@ -1,0 +1,107 @@
+internal import AMQP
+internal import SystemSupport
+
+/// Decides whether a drain whose work queues are empty answers for the retries of other runs, and waits for these.
+///
+/// A retry belongs to the workers that stay, and if none stays, to the last one that leaves. The check begins after the drain
+/// has cancelled its consumers, so of several drains that end together, at least one counts no other consumer.
+///
+/// One count proves nothing. A retry that falls due is in neither queue's count for some milliseconds, and a consumer may
+/// be about to leave. So the check counts until two counts in a row agree.
+struct RetryCheck {
+  enum Outcome: Equatable {
+    case keepRunning
+    /// The drain has begun to wait for the `retries` that have no other consumer.
+    case beganWaiting
+    /// A work queue may have tasks again, so the drain must begin anew.
+    case queuesChanged
+    case mayExit
+    case timedOut(DrainObstacle)
+  }
+
+  private enum Stage: Equatable {
+    /// The drain has no consumer; `previous` has the result of the last count, if there was one.
+    case deciding(previous: [CountedRetries]?)
+    /// The drain consumes again, until the retry queues of `families` are empty (`--wait-for-retries`).
+    case waiting
+  }
+
+  /// The pause between two counts that must agree.
+  private static let decisionPause: Duration = .milliseconds(200)
+  /// The pause between counts while the drain waits, which keeps its requests fewer than those of `workq wait`.
+  private static let waitingPause: Duration = .seconds(2)
+
+  private let counter: any FamilyCounter
+  private let waitsForRetries: Bool
+  private let timer: LoopTimer
+  private var families: [QueueFamily]
+  private var stage: Stage = .deciding(previous: nil)
+  /// When the next count begins; nil while a count is under way.
+  private var nextCountTime: Instant? = .past
+  /// The retries on which two counts have agreed; empty before that.
+  private(set) var retries: [CountedRetries] = []
+
+  init(families: [QueueFamily], counter: any FamilyCounter, waitsForRetries: Bool, timer: LoopTimer) {
+    self.families = families
+    self.counter = counter
+    self.waitsForRetries = waitsForRetries
+    self.timer = timer
+  }
+
+  /// Whether the drain stays for the retries, and so must consume.
+  var isWaiting: Bool { stage == .waiting }
+
+  /// Continues the check; call this in each pass until the drain exits or begins anew.
+  mutating func advance() -> Outcome {
+    if let time = nextCountTime {
+      guard timer.isDueOrSchedule(time) else { return .keepRunning }
+      nextCountTime = nil
+      counter.beginRecount(of: families)
+    }
+    switch counter.advance() {
+    case .pending, .awaitingReader: return .keepRunning
+    case .timedOut(let obstacle): return .timedOut(obstacle)
+    case .counted(let snapshots): return judge(snapshots)
+    }
+  }
+
+  private mutating func judge(_ snapshots: [FamilySnapshot]) -> Outcome {
+    guard snapshots.allSatisfy({ $0.readyCount(of: .work) == 0 }) else { return .queuesChanged }
+    let counted: [CountedRetries] = snapshots.map(CountedRetries.init).filter { $0.count > 0 }
+    guard case .deciding(let previous) = stage else {
+      guard !counted.isEmpty else { return .queuesChanged }
+      scheduleCount(after: Self.waitingPause)
+      return .keepRunning
+    }
+    // The numbers may differ, because other workers may be scheduling and running retries all the time.
+    let agreesWithPrevious: Bool =
+      previous?.elementsEqual(counted) { $0.queue == $1.queue && $0.hasOtherConsumer == $1.hasOtherConsumer }
+      ?? false
+    guard agreesWithPrevious else {
+      stage = .deciding(previous: counted)
+      scheduleCount(after: Self.decisionPause)
+      return .keepRunning
+    }
+    retries = counted
+    let unattendedQueues: [String] = counted.filter { !$0.hasOtherConsumer }.map(\.queue)
+    guard waitsForRetries, !unattendedQueues.isEmpty else { return .mayExit }
+    families.removeAll { !unattendedQueues.contains($0.workQueue) }
+    stage = .waiting
+    scheduleCount(after: Self.waitingPause)
+    return .beganWaiting
+  }
+
+  private mutating func scheduleCount(after pause: Duration) {
+    nextCountTime = timer.turnTime + pause
+    timer.setNeedsAnotherPass()
+  }
+}
+
+extension CountedRetries {
+  /// Creates the result of a count during which the drain had no consumer.
+  fileprivate init(_ snapshot: FamilySnapshot) {
+    self.init(
+      queue: snapshot.workQueue, count: snapshot.readyCount(of: .retry),
+      hasOtherConsumer: snapshot.work.hasConsumers)
+  }
+}
