@@ -37,7 +37,7 @@ import Testing
     try putTasksAside(type: type)
     for line in [
       "wait q", "peek q --all --json", "peek q --all --grep 1", "work -q q --drain --quiet",
-      "work -q r --also q --drain --wait-for-retries",
+      "work -q r --also q --drain --wait-for-retries -- true",
     ] {
       try expectRun(line, status: 75, says: notice)
     }

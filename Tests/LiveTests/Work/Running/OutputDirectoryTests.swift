@@ -185,7 +185,9 @@ import Testing
     }
     try publish(["second"], to: queue)
     try worker.waitForStart(of: 2)
-    try expect(Program.workq("ps", queue, "--json").succeed().output.contains("first"), equals: true)
+    try waitUntil("ps shows the first task") {
+      try Program.workq("ps", queue, "--json").run().output.contains("first")
+    }
     #expect(!worker.error.contains("done"), "\(worker.error)")
     kill(tracer, SIGKILL)
     isTraced = false
