@@ -20,13 +20,13 @@ struct QueueDiscovery {
     var members: [QueueFamily.Member] = family.members
     for retryQueues in family.retryQueuesByDelay {
       members += retryQueues
-      guard retryQueues.contains(where: mayExist) else { break }
+      guard retryQueues.contains(where: wasFound) else { break }
     }
     return Set(members).sorted()
   }
 
-  /// Returns false if a queue has no response yet, is missing, or may not be inspected.
-  func mayExist(_ member: QueueFamily.Member) -> Bool {
+  /// Returns whether the response shows that a queue exists, even if it is unavailable; a refusal does not show that.
+  func wasFound(_ member: QueueFamily.Member) -> Bool {
     switch responses[member.name] {
     case nil: false
     case .success: true

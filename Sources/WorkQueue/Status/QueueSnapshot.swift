@@ -51,7 +51,7 @@ package struct FamilySnapshot: Equatable, Sendable {
   var family: QueueFamily { QueueFamily(workQueue: workQueue, relatedNames: related.map(\.member.name)) }
 
   /// Returns the number of ready tasks in the queues that have a role.
-  func readyCount(of role: QueueFamily.Role) -> Int {
+  package func readyCount(of role: QueueFamily.Role) -> Int {
     all.filter { $0.member.role == role }.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
   }
 }

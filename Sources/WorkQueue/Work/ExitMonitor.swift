@@ -187,6 +187,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     idlePeriod.wantsTasks = true
     if case .awaitingFirstZero = idlePeriod.phase { return }
     counter.reset()
+    restartIdleTimeout()
     enter(.awaitingFirstZero)
   }
 
@@ -209,9 +210,28 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     case .timedOut(let obstacle):
       return .countTimedOut(obstacle)
     case .counted(let snapshots):
-      enter(.awaitingFinalZero(snapshots.map(\.family)))
+      let families: [QueueFamily] = snapshots.map(\.family)
+      var check: RetryCheck = makeRetryCheck(of: families)
+      if idlePeriod.expectsSubscriptions, check.waitAtOnce(after: snapshots) == .beganWaiting {
+        beginWaiting(for: check)
+      } else {
+        enter(.awaitingFinalZero(families))
+      }
     }
     return .keepRunning
+  }
+
+  private func makeRetryCheck(of families: [QueueFamily]) -> RetryCheck {
+    RetryCheck(families: families, counter: counter, waitsForRetries: limits.waitsForRetries, timer: timer)
+  }
+
+  private func beginWaiting(for check: RetryCheck) {
+    enter(.checkingRetries(check))
+    idlePeriod.wantsTasks = true
+    for retries in check.retries where !retries.hasOtherConsumer {
+      let isNews: Bool = announcedQueues.insert(retries.queue).inserted
+      if isNews { report(.awaitingRetries(queue: retries.queue, count: retries.count)) }
+    }
   }
 
   private func advance(_ retryCheck: RetryCheck) -> Verdict {
@@ -222,14 +242,9 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     case .keepRunning:
       break
     case .beganWaiting:
-      idlePeriod.wantsTasks = true
-      for retries in check.retries where !retries.hasOtherConsumer {
-        let isNews: Bool = announcedQueues.insert(retries.queue).inserted
-        if isNews { report(.awaitingRetries(queue: retries.queue, count: retries.count)) }
-      }
-    case .queuesChanged:
+      beginWaiting(for: check)
+    case .mustBeginAnew:
       returnToFirstStep()
-      restartIdleTimeout()
       idlePeriod.hasVerifiedZero = false
       idlePeriod.nextCountTime = timer.turnTime
     case .mayExit:
@@ -247,10 +262,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     guard hasRetryQueue, retries.scheduledCount(after: timer.currentTime()) == 0 else { return .noTasksLeft }
     // A throttled drain has no consumer, and must not get one during the check.
     idlePeriod.wantsTasks = false
-    enter(
-      .checkingRetries(
-        RetryCheck(
-          families: families, counter: counter, waitsForRetries: limits.waitsForRetries, timer: timer)))
+    enter(.checkingRetries(makeRetryCheck(of: families)))
     return .keepRunning
   }
 

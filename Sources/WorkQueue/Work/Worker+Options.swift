@@ -80,6 +80,22 @@ extension Worker {
       failedQueue ?? RelatedQueueNames(of: queue).failedQueue
     }
 
+    /// Returns a work queue with the retry queues that the registry lists or, without one, that these options give.
+    ///
+    /// `usedQueues` are those to which the worker has published, and which it may not have listed yet.
+    package func family(of queue: String, registry: RegistryContents?, usedQueues: Set<String> = [])
+      -> QueueFamily
+    {
+      // The retries of `--retry-by broker` are in no queue of their own.
+      guard !retryPolicy.retriesByBroker else { return QueueFamily(workQueue: queue, relatedNames: []) }
+      let names: Set<String> = usedQueues.union(registry?.entries[queue] ?? [])
+      // The time only matters for the names of delay queues.
+      let family: QueueFamily = QueueFamily(
+        workQueue: queue, retryDelays: registry == nil ? retryPolicy.possibleDelays : [],
+        registeredNames: names, now: 0)
+      return family.filtered(byRoles: .work, .retry)
+    }
+
     /// Returns how the worker keeps the consumer timeout from taking tasks; nil if it does not, or cannot.
     ///
     /// `version` is nil for a broker other than RabbitMQ.

@@ -1,6 +1,6 @@
 internal import WorkQueue
 
-/// Says after a `--drain` that retries are left to the other workers of a queue.
+/// Says after a `--drain` that retries are left, although the exit code is 0.
 ///
 /// A run without tasks says so only to a person, because cron would mail the line. A run with tasks says so if it has
 /// `--wait-for-retries`, whose summary would look as if nothing were left.
@@ -11,8 +11,8 @@ enum ScheduledRetryAdvice {
   ) -> Bool {
     let isEmptyRun = counts == TaskCounts()
     let isWanted = isEmptyRun ? Console.stderrIsTerminal : options.limits.waitsForRetries
-    // `RunVerdict` names the retries that have no other worker, unless `--idle-timeout` has ended the wait for them.
-    let namedRetries = retries.filter { isWanted && ($0.hasOtherConsumer || options.limits.waitsForRetries) }
+    // Without another consumer, either `--idle-timeout` has ended the wait for the retries, or `RunVerdict` names them.
+    let namedRetries = retries.filter { $0.hasOtherConsumer ? isWanted : options.limits.waitsForRetries }
     for retries in namedRetries {
       let queue: String = retries.queue
       let command = settings.connection.suggestedCommand("retry", Quoted.queueArgument(queue), "--now")

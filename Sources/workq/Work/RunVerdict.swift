@@ -25,12 +25,11 @@ struct RunVerdict {
     try throwIfOutputIsIncomplete()
     if case .countTimedOut(let obstacle) = reason { throw Self.failure(for: obstacle) }
     guard reason == .limitReached, options.limits.drains else { return }
-    if settings.work.failsOnRetry { try throwIfOtherRetriesAreLeft(status: .tasksFailed) }
     try StrandedTaskCheck.throwIfTasksAreAside(
       of: options.queues, registry: findings.registry, settings: settings)
     guard !options.limits.waitsForRetries else { return }
     try throwIfOwnRetriesAreLeft()
-    try throwIfOtherRetriesAreLeft(status: .temporaryFailure)
+    try throwIfOtherRetriesAreLeft()
   }
 
   private func throwIfCommandCannotWork() throws(Failure) {
@@ -114,20 +113,20 @@ struct RunVerdict {
   }
 
   /// Throws if the drain was the last consumer of a queue whose retries other runs have scheduled.
-  private func throwIfOtherRetriesAreLeft(status: ExitStatus) throws(Failure) {
+  private func throwIfOtherRetriesAreLeft() throws(Failure) {
     let phrases: [String] = findings.retries.filter { !$0.hasOtherConsumer }.map {
       "\(NumberFormat.taskCount($0.count)) of '\($0.queue)' \($0.count == 1 ? "is" : "are") scheduled for retry"
     }
     guard !phrases.isEmpty else { return }
     var failure: Failure = Failure(
-      status, message: "\(phrases.joined(separator: ", ")), and no other worker is left\(retryRemedy)")
+      settings.work.failsOnRetry ? .tasksFailed : .temporaryFailure,
+      message: "\(phrases.joined(separator: ", ")), and no other worker is consuming\(retryRemedy)")
     failure.obeysQuiet = counts == TaskCounts()
     throw failure
   }
 
-  /// The advice on retries that are left, with a leading space; empty if the worker has followed it already.
+  /// The advice on retries that are left, with a leading space.
   private var retryRemedy: String {
-    guard !options.limits.waitsForRetries else { return "" }
     // The idle timeout would end the wait for a later retry.
     let remedy: String =
       options.limits.idleTimeout == nil

@@ -7,7 +7,7 @@ extension Settings {
   /// This time also outlasts the verification of a quorum queue's count of zero.
   private static let timeoutPerBroker: Duration = .seconds(5)
 
-  /// Connects for a count on which the exit code of a stopped worker depends.
+  /// Connects for a count on which the exit code or the last line of a stopped worker depends.
   func withConnectionAfterRun(body: (inout Connection) throws -> Void) throws {
     var settings: Settings = self
     // With a longer `--connect-timeout`, one silent node would use up the time of the other brokers.

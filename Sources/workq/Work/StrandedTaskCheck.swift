@@ -41,6 +41,7 @@ enum StrandedTaskCheck {
       let hasTasks: Bool = try connection.status(ofQueue: queue)?.readyCount ?? 0 > 0
       return hasTasks ? "'\(queue)' has got tasks after the last count, perhaps from a --recreate" : nil
     }
+    // A queue that may be a user's own gets only a warning, as from `wait`.
     guard conversion.isUnidentified else { return conversion.message }
     console.alwaysWarn(conversion.message)
     return nil

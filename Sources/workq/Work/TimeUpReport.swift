@@ -4,31 +4,45 @@ internal import WorkQueue
 
 /// Says that `--max-time` has ended a drain while tasks wait, because the exit code 0 looks like finished work.
 enum TimeUpReport {
-  /// How long the count may delay the worker's exit.
-  private static let timeout: Duration = .seconds(2)
-
   /// Prints the line if it applies, and returns whether it has.
-  static func report(
-    for options: Worker.Options, counts: TaskCounts, findings: DrainFindings, settings: Settings
-  ) -> Bool {
+  static func report(for options: Worker.Options, settings: Settings) -> Bool {
     let console: Console = settings.output.console
     guard !console.isQuiet else { return false }
     var phrases: [String] = []
     do {
-      try settings.withConnection(for: "work", by: .after(timeout)) { connection, _ in
-        phrases = try options.queues.compactMap { queue in
-          let count = Int(try connection.status(ofQueue: queue, retryTimeout: timeout)?.readyCount ?? 0)
-          return count > 0 ? "\(NumberFormat.taskCount(count)) waiting in '\(queue)'" : nil
-        }
+      try settings.withConnectionAfterRun { connection in
+        phrases = try countTasks(for: options, on: &connection, console: console).flatMap(describe)
       }
     } catch {
       console.debug("cannot count the waiting tasks: \((error as? Failure)?.message ?? "\(error)")")
       phrases = ["an unknown number of tasks waiting"]
     }
-    let retryCount: Int = findings.retries.reduce(counts.scheduledRetryCount) { $0 + $1.count }
-    if retryCount > 0 { phrases.append("\(NumberFormat.taskCount(retryCount)) scheduled for retry") }
     guard !phrases.isEmpty else { return false }
     console.info("--max-time has ended the drain, with \(phrases.joined(separator: ", and "))")
     return true
+  }
+
+  private static func countTasks(
+    for options: Worker.Options, on connection: inout Connection, console: Console
+  )
+    throws(AMQPError) -> [FamilySnapshot]
+  {
+    var registry: RegistryContents?
+    do throws(AMQPError) {
+      registry = try QueueRegistry.read(at: connection.address, options: connection.options)
+    } catch {
+      console.debug(error.fullDescription)
+    }
+    let families: [QueueFamily] = options.queues.map { options.family(of: $0, registry: registry) }
+    var reader: QueueStatusReader = QueueStatusReader(families: families, verifiesEmptyQueues: false)
+    return try reader.readFamilies(on: &connection)
+  }
+
+  private static func describe(_ family: FamilySnapshot) -> [String] {
+    let counts: [(count: Int, place: String)] = [
+      (family.readyCount(of: .work), "waiting in '\(family.workQueue)'"),
+      (family.readyCount(of: .retry), "of '\(family.workQueue)' scheduled for retry"),
+    ]
+    return counts.filter { $0.count > 0 }.map { "\(NumberFormat.taskCount($0.count)) \($0.place)" }
   }
 }

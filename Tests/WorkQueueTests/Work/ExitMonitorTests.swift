@@ -160,8 +160,9 @@ import Testing
       limits.drains = true
       limits.waitsForRetries = true
     }
-    try scene.reachRetryCheck(finding: FamilySnapshot(retries: 1))
-    #expect(scene.settle(after: .seconds(1)) == .keepRunning)
+    try scene.reachRetryCheck(finding: FamilySnapshot(retries: 1, consumers: 2))
+    scene.counter.result = .counted([FamilySnapshot(retries: 1)])
+    for _ in 1...2 { #expect(scene.settle(after: .seconds(1)) == .keepRunning) }
     #expect(scene.monitor.wantsTasks)
     scene.consumer.isSubscribed = true
     scene.counter.result = .counted([FamilySnapshot(retries: 0, consumers: 1)])

@@ -46,6 +46,16 @@ final class DrainProbe: FamilyCounter {
     case sent
   }
 
+  /// Why the connection is of no further use.
+  private enum Failure {
+    /// The broker has refused the first log-in of a search, as at a limit on connections, or for an old password.
+    case refusedLogin
+    /// The broker has closed the connection to refuse the request that was sent (`UnencodableReply`, a broken stream).
+    case refusedRequest
+    /// The connection is lost or silent, or a queue is unavailable.
+    case noAnswer
+  }
+
   /// How long the broker may take for one response, which leaves time for further tries.
   private static let responseTimeout: Duration = .seconds(10)
   /// The time until a request without an answer is repeated.
@@ -77,8 +87,8 @@ final class DrainProbe: FamilyCounter {
   // MARK: Counts
 
   func beginSearch() {
-    reset()
-    connection = nil
+    // The reader of the registry opens a connection, which the later steps take over.
+    dropConnection()
     hasLoggedIn = false
     registry = nil
     beginCount(at: environment.connectionOptions.usesStreams ? .needsRegistry : makeDiscoveryStep())
@@ -121,20 +131,15 @@ final class DrainProbe: FamilyCounter {
 
   func reset() {
     step = .idle
+    // An open connection stays until `connection.close-ok`, because the broker would otherwise log a warning.
     connection?.close(within: .zero)
     if connection?.isOpen == false { connection = nil }
   }
 
-  /// Returns the step that looks for the listed retry queues or, without a registry, for those of the worker's options.
   private func makeDiscoveryStep() -> Step {
-    let policy: RetryPolicy = environment.options.retryPolicy
-    // The retries of `--retry-by broker` are in no queue of their own.
-    let families: [QueueFamily] = environment.queues.map { queue in
-      guard !policy.retriesByBroker else { return QueueFamily(workQueue: queue.name, relatedNames: []) }
-      // The worker may not have listed its own retry queues yet.
-      return QueueFamily(
-        workQueue: queue.name, retryDelays: registry == nil ? policy.possibleDelays : [],
-        registeredNames: queue.usedRelatedQueues.union(registry?.entries[queue.name] ?? []), now: 0)
+    let options: Worker.Options = environment.options
+    let families: [QueueFamily] = environment.queues.map {
+      options.family(of: $0.name, registry: registry, usedQueues: $0.usedRelatedQueues)
     }
     return makeStep(for: QueueDiscovery(families: families.map { $0.filtered(byRoles: .retry) }))
   }
@@ -143,7 +148,7 @@ final class DrainProbe: FamilyCounter {
   private func makeStep(for discovery: QueueDiscovery) -> Step {
     guard discovery.remainingNames.isEmpty else { return .findingRetryQueues(discovery) }
     let families: [QueueFamily] = discovery.families.map { family in
-      let retryQueues: [QueueFamily.Member] = discovery.candidates(in: family).filter(discovery.mayExist)
+      let retryQueues: [QueueFamily.Member] = discovery.candidates(in: family).filter(discovery.wasFound)
       return QueueFamily(workQueue: family.workQueue, relatedNames: retryQueues.map(\.name))
     }
     return .countingBetweenReaders(ReaderSearch(families: families, logVerbose: logVerbose))
@@ -213,6 +218,7 @@ final class DrainProbe: FamilyCounter {
       throw error
     case (_, .queueResponse(.declarePassiveUnlessLocked(let queue, _), .success(let status)))
     where status.mayBeFalselyEmpty && RelatedQueueNames.isRelatedQueue(queue):
+      // A false zero would hide retries. For a work queue, `ExitMonitor` has counts of its own.
       scheduleRetry(
         after: AMQPError(.unavailable, operation: "inspect queue '\(queue)'", detail: "its leader is slow"))
     case (_, .queueResponse(_, let response)):
@@ -262,20 +268,35 @@ final class DrainProbe: FamilyCounter {
     timer.setNeedsAnotherPass()
   }
 
-  /// Gives up the connection after an error, and decides whether that error is the broker's answer.
+  /// Gives up the connection after an error, and skips or repeats what the error has interrupted.
   private func handleFailure(_ error: AMQPError) {
-    let wasOpen: Bool = connection?.isOpen == true
+    let failure: Failure = classify(error)
     dropConnection()
-    // `connection.close-ok` is reported as an error, too.
-    if case .idle = step { return }
-    if !hasLoggedIn, [.accessRefused, .connectionRefused].contains(error.kind) {
-      // Without a connection there is nothing to ask, so the search is complete, and has found nothing.
+    switch (failure, step) {
+    case (_, .idle):
+      // No count is under way; `connection.close-ok` is reported as an error, too.
+      break
+    case (.refusedLogin, _):
       logVerbose("cannot look for readers and retries: \(error.fullDescription)")
-      return beginRecount(of: [])
+      // A search of no queues is complete at once.
+      step = .countingBetweenReaders(ReaderSearch(families: [], logVerbose: logVerbose))
+    case (.refusedRequest, .readingRegistry):
+      skipRegistry(after: error)
+    case (.refusedRequest, _):
+      record(.failure(error))
+    case (.noAnswer, _):
+      scheduleRetry(after: error)
     }
-    guard wasOpen, error.isCausedByRequest else { return scheduleRetry(after: error) }
-    if case .readingRegistry = step { return skipRegistry(after: error) }
-    if case .sent = exchange { record(.failure(error)) } else { scheduleRetry(after: error) }
+  }
+
+  private func classify(_ error: AMQPError) -> Failure {
+    // After a log-in, the probe may know of retries already, which a later refusal must not hide.
+    if !hasLoggedIn, [.accessRefused, .connectionRefused].contains(error.kind) { return .refusedLogin }
+    guard connection?.isOpen == true, error.isCausedByRequest else { return .noAnswer }
+    return switch (step, exchange) {
+    case (.readingRegistry, _), (_, .sent): .refusedRequest
+    case (_, .due): .noAnswer
+    }
   }
 
   private func scheduleRetry(after error: AMQPError) {

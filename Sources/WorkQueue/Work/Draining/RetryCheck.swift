@@ -3,8 +3,8 @@ internal import SystemSupport
 
 /// Decides whether a drain whose work queues are empty answers for the retries of other runs, and waits for these.
 ///
-/// A retry belongs to the workers that stay, and if none stays, to the last one that leaves. The check begins after the drain
-/// has cancelled its consumers, so of several drains that end together, at least one counts no other consumer.
+/// A retry belongs to the workers that stay, and if none stays, to the last one that leaves. The drain leaves only after a
+/// count that follows its own `basic.cancel`, so of several drains that end together, at least one counts no other consumer.
 ///
 /// One count proves nothing. A retry that falls due is in neither queue's count for some milliseconds, and a consumer may
 /// be about to leave. So the check counts until two counts in a row agree.
@@ -13,8 +13,8 @@ struct RetryCheck {
     case keepRunning
     /// The drain has begun to wait for the `retries` that have no other consumer.
     case beganWaiting
-    /// A work queue may have tasks again, so the drain must begin anew.
-    case queuesChanged
+    /// A work queue has tasks, or the awaited retries are gone and may be in it, so the drain must begin anew.
+    case mustBeginAnew
     case mayExit
     case timedOut(DrainObstacle)
   }
@@ -38,7 +38,7 @@ struct RetryCheck {
   private var stage: Stage = .deciding(previous: nil)
   /// When the next count begins; nil while a count is under way.
   private var nextCountTime: Instant? = .past
-  /// The retries on which two counts have agreed; empty before that.
+  /// The retries on which the check has decided to exit or to wait; empty before that.
   private(set) var retries: [CountedRetries] = []
 
   init(families: [QueueFamily], counter: any FamilyCounter, waitsForRetries: Bool, timer: LoopTimer) {
@@ -66,10 +66,12 @@ struct RetryCheck {
   }
 
   private mutating func judge(_ snapshots: [FamilySnapshot]) -> Outcome {
-    guard snapshots.allSatisfy({ $0.readyCount(of: .work) == 0 }) else { return .queuesChanged }
-    let counted: [CountedRetries] = snapshots.map(CountedRetries.init).filter { $0.count > 0 }
+    guard snapshots.allSatisfy({ $0.readyCount(of: .work) == 0 }) else { return .mustBeginAnew }
+    let counted: [CountedRetries] = snapshots.map { CountedRetries($0, ownConsumerCount: 0) }.filter {
+      $0.count > 0
+    }
     guard case .deciding(let previous) = stage else {
-      guard !counted.isEmpty else { return .queuesChanged }
+      guard !counted.isEmpty else { return .mustBeginAnew }
       scheduleCount(after: Self.waitingPause)
       return .keepRunning
     }
@@ -83,7 +85,19 @@ struct RetryCheck {
       return .keepRunning
     }
     retries = counted
-    let unattendedQueues: [String] = counted.filter { !$0.hasOtherConsumer }.map(\.queue)
+    return beginWaitIfWanted()
+  }
+
+  /// Begins to wait without a further count, if a count during the drain's own subscriptions shows that it must stay.
+  ///
+  /// The drain then need not cancel its last consumer, which would delete a queue with auto-delete.
+  mutating func waitAtOnce(after snapshots: [FamilySnapshot]) -> Outcome {
+    retries = snapshots.map { CountedRetries($0, ownConsumerCount: 1) }.filter { $0.count > 0 }
+    return beginWaitIfWanted()
+  }
+
+  private mutating func beginWaitIfWanted() -> Outcome {
+    let unattendedQueues: [String] = retries.filter { !$0.hasOtherConsumer }.map(\.queue)
     guard waitsForRetries, !unattendedQueues.isEmpty else { return .mayExit }
     families.removeAll { !unattendedQueues.contains($0.workQueue) }
     stage = .waiting
@@ -98,10 +112,9 @@ struct RetryCheck {
 }
 
 extension CountedRetries {
-  /// Creates the result of a count during which the drain had no consumer.
-  fileprivate init(_ snapshot: FamilySnapshot) {
+  fileprivate init(_ snapshot: FamilySnapshot, ownConsumerCount: UInt32) {
     self.init(
       queue: snapshot.workQueue, count: snapshot.readyCount(of: .retry),
-      hasOtherConsumer: snapshot.work.hasConsumers)
+      hasOtherConsumer: (snapshot.work.status?.consumerCount ?? 0) > ownConsumerCount)
   }
 }

@@ -6,7 +6,7 @@ import Testing
 @Suite(.live) final class LeftRetryTests {
   private static let types = ["classic", "quorum"]
   private static let notice =
-    "workq: 1 task of 'q' is scheduled for retry, and no other worker is left "
+    "workq: 1 task of 'q' is scheduled for retry, and no other worker is consuming "
     + "(to run retries before the exit, add --wait-for-retries)\n"
   private let host: OwnVirtualHost
 
@@ -109,13 +109,30 @@ import Testing
     try expect(drain.end().status, equals: 128 + SIGTERM)
   }
 
-  @Test(.slow, arguments: [([], 0), (["--fail-on-retry"], 1)] as [([String], Int32)])
-  func `--max-time ends the wait, and names the retry`(options: [String], status: Int32) throws {
+  @Test func `a drain that waits does not delete a queue with auto-delete`() throws {
     try leaveRetry()
-    let options = ["--drain", "--wait-for-retries", "--max-time", "10s"] + options
-    let result = try worker("q", options, script: "true").at(host.broker).run()
-    #expect(result.status == status)
-    #expect(result.error.contains("has ended the drain, with 1 task scheduled for retry"), "\(result.error)")
+    let declare = "workq declare q --type classic --auto-delete"
+    try host.sh("workq purge q --delete --force; \(declare)")
+    let drain = try startWaitingDrain()
+    try host.sh("\(declare); workq retry q --now")
+    let result = try drain.end()
+    #expect(result.output == "a")
+    #expect(!result.error.contains("was deleted"), "\(result.error)")
+  }
+
+  @Test(.slow, arguments: [false, true]) func `--max-time gives 0, and names the retry`(isBusy: Bool) throws {
+    try leaveRetry()
+    if isBusy { try publish(["b"], to: "q", at: host.broker) }
+    let options = ["--drain", "--wait-for-retries", "--fail-on-retry", "--max-time", "5s"]
+    let drain = worker("q", options, script: "sleep 6").at(host.broker)
+    let error = try drain.succeed().error
+    #expect(error.contains("has ended the drain, with 1 task of 'q' scheduled for retry"), "\(error)")
+  }
+
+  @Test func `--idle-timeout ends the wait, and names the retry`() throws {
+    try leaveRetry()
+    let error = try drain("--wait-for-retries", "--idle-timeout", "3s").succeed().error
+    #expect(error.contains("but 1 task is scheduled for retry"), "\(error)")
   }
 
   // MARK: Finding the retry queues

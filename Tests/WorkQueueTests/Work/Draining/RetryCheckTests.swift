@@ -45,7 +45,7 @@ import Testing
     for retries in retryCounts {
       #expect(count(FamilySnapshot(retries: retries), in: &check) == .keepRunning)
     }
-    #expect(count(FamilySnapshot(retries: 0, ready: 1), in: &check) == .queuesChanged)
+    #expect(count(FamilySnapshot(retries: 0, ready: 1), in: &check) == .mustBeginAnew)
   }
 
   @Test func `a consumer that leaves between two counts gets no retry`() {
@@ -64,6 +64,6 @@ import Testing
     #expect(counter.recounts.count == 2)
     #expect(count(FamilySnapshot("r", retries: 1, consumers: 2), in: &check) == .keepRunning)
     #expect(counter.recounts.last == ["r"])
-    #expect(count(FamilySnapshot("r", retries: 0), in: &check) == .queuesChanged)
+    #expect(count(FamilySnapshot("r", retries: 0), in: &check) == .mustBeginAnew)
   }
 }
