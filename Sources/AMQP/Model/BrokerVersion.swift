@@ -12,14 +12,22 @@ package struct BrokerVersion: Comparable, Sendable {
 
   /// Parses the product and version that a broker reports, such as "RabbitMQ 3.10.8".
   ///
-  /// The initializer fails for another product or another format.
+  /// Commercial builds report "v4.3.12.dev", or have the version behind a name, as in "tanzu+rabbitmq.v3.13.12.dev"; see
+  /// `rabbit_semver:normalize/1`. The initializer fails for another product or another format.
   package init?(serverVersion: String) {
     let words = serverVersion.split(separator: " ")
     guard words.count == 2, words[0] == "RabbitMQ" else { return nil }
-    let numbers = words[1].split(separator: ".")
-    guard numbers.count >= 2, let major = Int(numbers[0]), let minor = Int(numbers[1]) else { return nil }
-    let patch: Int? = numbers.count > 2 ? Int(numbers[2].prefix { $0 != "-" && $0 != "+" }) : nil
+    let parts: [Substring] = words[1].split { $0 == "." || $0 == "-" || $0 == "+" }
+    let hasName: Bool = words[1].first?.isNumber != true
+    let versionParts: ArraySlice<Substring> = parts.drop { hasName && !Self.isPrefixedNumber($0) }
+    let numbers: [Int?] = versionParts.map { Int($0.drop { $0 == "v" }) }
+    guard numbers.count >= 2, let major = numbers[0], let minor = numbers[1] else { return nil }
+    let patch: Int? = numbers.count > 2 ? numbers[2] : nil
     self.init(major: major, minor: minor, patch: patch ?? 0)
+  }
+
+  private static func isPrefixedNumber(_ part: Substring) -> Bool {
+    part.first == "v" && Int(part.dropFirst()) != nil
   }
 
   // MARK: Differences between versions
