@@ -115,8 +115,10 @@ import Testing
     #expect((parked.headers["x-workq-reason"] as? String) == "its output does not fit in TMPDIR")
   }
 
-  @Test(.long) func `a drain ends although its failed queue stays full`() throws {
+  @Test(.long) func `a drain ends although its failed queue stays full, and has no retry queue`() throws {
     try Peer.declare("\(queue).failed", #"{"x-max-length":0,"x-overflow":"reject-publish"}"#)
+    // This plain queue has the name of the retry queue in which the tasks would wait for room.
+    try Peer.declare(retryQueue(of: queue, after: .seconds(10)), "{}")
     try publish(["a", "b"], to: queue)
     let result = try worker(queue, ["--drain", "--on-failure", "park"], script: "exit 1").run()
     #expect(result.status == 1, "\(result.error)")

@@ -30,8 +30,8 @@ struct AckBuffer {
   private(set) var hasFlushedResults: Bool = false
   /// Whether the next flush is followed by a barrier, which shows when the broker has read the acks.
   ///
-  /// The worker sets this after it has replaced a task by a copy that records a start. The broker must read the ack of
-  /// the original before another task starts, because that task may kill the worker.
+  /// The worker sets this after it has replaced a task by a copy, or has finished a suspect. The broker must read that ack
+  /// before another suspect starts, because that task may kill the worker.
   var needsBarrier: Bool = false
 
   var isEmpty: Bool { ackTags.isEmpty && rejections.isEmpty }

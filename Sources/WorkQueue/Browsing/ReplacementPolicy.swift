@@ -7,8 +7,8 @@ internal import AMQP
 /// "loses no task when 12 peeks and 12 moves return it to the queue"). In a small queue, where copies cost little, a
 /// task is replaced after a single requeue.
 struct ReplacementPolicy {
-  /// The delivery count from which a task in a large queue is replaced, because few queues have a lower limit.
-  private static let deliveryCountThreshold: Int = 3
+  /// The delivery count from which a task in a large queue is replaced, because one more requeue would make it a suspect.
+  private static let deliveryCountThreshold: Int = RedeliveryPolicy.suspiciousDeliveryCount - 1
   private static let maxSmallQueueTaskCount: Int = 1000
   private static let maxSmallQueueByteCount: Int = 16 << 20
 
@@ -42,5 +42,17 @@ struct ReplacementPolicy {
       || history.recordedStarts >= RedeliveryPolicy.maxRecordedStarts
     replacesAllRemaining = isQueueSmall || (receivesWholeQueue && isNearLimit)
     return isQueueSmall || isNearLimit
+  }
+}
+
+extension DeliveryHistory {
+  /// The delivery count from which a reader replaces a task although a nack does not count, because a killed reader does.
+  private static let highDeliveryCount: Int = 10
+
+  /// Returns whether a reader's nack could get the task dropped or parked; false if the broker is not RabbitMQ.
+  func mustBeReplaced(on version: BrokerVersion?) -> Bool {
+    guard version != nil else { return false }
+    return hasCountedRequeue(on: version) || deliveryCount >= Self.highDeliveryCount
+      || recordedStarts >= RedeliveryPolicy.maxRecordedStarts
   }
 }

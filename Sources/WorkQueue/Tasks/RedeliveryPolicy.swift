@@ -1,33 +1,37 @@
-package import AMQP
+internal import AMQP
 internal import SystemSupport
 
-/// Decides whether a redelivered task is started, held back, released, replaced or parked.
+/// Decides whether a redelivered task is started, held back, replaced or parked, and how a task is released.
 ///
-/// A quorum queue raises a task's *delivery count* at each requeue, up to RabbitMQ 4.2 even at a nack, and from 4.0 on it
-/// drops a task whose count exceeds 20 (`DeliveryLimitTests`). A poison message crashes its worker, which then cannot count
-/// the attempt. The remedy for both is to *replace* the task: a copy goes to the tail of the queue, and its confirm lets
-/// the worker ack the original. The copy is not redelivered, and has a delivery count of zero. Its header has the *recorded
-/// starts*, the number of crashes of which the task is suspected if it is redelivered.
+/// There are two dangers. A poison message crashes its worker, which then cannot count the attempt. And a quorum queue
+/// drops a task whose *delivery count* exceeds a limit, which a policy can set unseen. That count grows when a consumer
+/// is lost or rejects the task, and up to RabbitMQ 4.2 also at a nack (`DeliveryLimitTests`). A classic queue has no count.
 ///
-/// 1. A redelivered task with five or more recorded starts is parked in the failed queue instead of run.
-/// 2. Any other *suspect* is replaced, and only its copy runs. A suspect has a delivery count of 10 or more, or is redelivered
-///    with a recorded start. A classic queue counts nothing, so after a crash on this machine, its first redeliveries are
-///    suspects, too, as many as there is room to run: `--jobs` times the size of a batch or window, less the running tasks.
-/// 3. The copy records one more start only if the suspect can have been running in the crashed worker, whose running tasks
-///    are redelivered ahead of its prefetched ones. In each second, that holds for as many suspects as there is room to
-///    run, and for one suspect that has recorded starts already.
-/// 4. Tasks with several recorded starts run *isolated*: each waits up to ten seconds for the previous one to end, so that a
-///    crash counts against one of them. Tasks with one start do so only for a minute after a task with any was redelivered.
-/// 5. A crash during a replacement leaves both the original and its copy. So a task with recorded starts waits until all
-///    copies are complete, and any other redelivered task does so for two seconds after the worker's first suspect. In the
-///    first second of the *risky run* of either kind of task, a classic queue's first redeliveries are no suspects.
-/// 6. A released task is replaced instead of nacked if a nack would look like a crash, or could use up a delivery limit.
-///    The copy has one start less, because a release is no crash.
-/// 7. A worker with several queues releases a task for which it has no room, but replaces an isolated one with all its
-///    starts. Otherwise, releases would use up the starts of a poison message, which would then not wait for other copies.
-/// 8. From a delivery count of 15 on, a task that stays in the worker is replaced at once, before more connections are lost.
+/// The remedy for both is to *replace* the task: a copy goes to the tail of the queue, and its confirm lets the worker ack
+/// the original. The copy is not redelivered, and has a delivery count of zero. Its header has the *recorded starts*, the
+/// number of crashes that count against the task if the copy is redelivered. So a poison message of a quorum queue crashes
+/// three workers as the original, and five as the copies with one to five recorded starts.
 ///
-/// `--retry-by broker` needs the delivery count, so there rules 2 to 8 replace only a task that `--no-ack` has acked.
+/// 1. **Parking.** A redelivered task with five recorded starts is parked in the failed queue instead of run.
+/// 2. **Suspects.** A task with a delivery count of three or more is a *suspect*, and so is a redelivered task with a
+///    recorded start; `isSuspect` has the rule for classic queues. A suspect is replaced, and only its copy runs.
+/// 3. **Blame.** The copy records one more start if the suspect can have been running in a crashed worker; see `isBlamed`.
+///    No evidence of a crash is needed for that, because the copy loses its starts when a run ends.
+/// 4. **Refused copies.** A full queue refuses the copy, so the suspect runs as it is, and its delivery count stands in for
+///    further recorded starts. At five, a blamed suspect is parked. Up to RabbitMQ 4.2, that also needs a recent crash on
+///    this machine, because nacks raise the count, too. A classic queue that refuses the copies never parks the task.
+/// 5. **Isolation.** Tasks with recorded starts or refused copies start one after another, so that a crash has one culprit;
+///    see `isolationEnd`. Other tasks run beside them.
+/// 6. **Unfinished replacements.** A crash during a replacement leaves both the original and its copy. So a task that may
+///    crash the worker waits until the worker's replacements are complete; see `decideHoldBack`.
+/// 7. **The delivery limit.** From a delivery count of four on, a task that waits or runs in the worker is replaced at once,
+///    so that a limit of `lowestSafeDeliveryLimit` does not drop the task when more connections are lost.
+/// 8. **Releases.** A task that returns without a result, as in a shutdown, is replaced instead of nacked if a nack would
+///    look like a crash, or bring the task closer to a delivery limit. The copy has the same recorded starts.
+///
+/// The scheduler calls `decideStay` when a task arrives. The task's *turn* comes when one of the worker's `--jobs` is free
+/// for it. Then the scheduler calls `decideStart` once, and `decideHoldBack` until the task starts. `--retry-by broker`
+/// counts attempts by the delivery count, so there these rules replace only a task that `--no-ack` has acked.
 package struct RedeliveryPolicy {
   enum Action: Equatable {
     /// The delivery stays in the worker, and nothing is sent.
@@ -35,14 +39,17 @@ package struct RedeliveryPolicy {
     case start
     /// The task and those behind it wait until this time, which may have passed, or until the facts change.
     case holdBack(until: Instant)
-    /// The task returns to its queue, as `decideRelease` says.
-    case release
     case nack
+    /// The task is replaced; if the copy fails, the original is run, or is nacked if it must leave the worker.
     case replace(recordedStarts: Int)
-    case park(recordedStarts: Int)
+    /// The task is replaced; if the broker refuses the copy, the task is parked for this number of crashes.
+    case replaceOrPark(recordedStarts: Int, countedCrashes: Int)
+    case park(countedCrashes: Int)
   }
 
   /// The state of this worker's replacements, which are complete when the broker has read the acks of their originals.
+  ///
+  /// During a memory or disk alarm, the broker reads no copy.
   enum Copies { case complete, underway, blockedByAlarm }
 
   /// Whether this worker has replaced a suspect, and until when redelivered tasks wait for that.
@@ -53,30 +60,48 @@ package struct RedeliveryPolicy {
     case awaited(deadline: Instant)
   }
 
-  package static let suspiciousDeliveryCount: Int = 10
-  package static let criticalDeliveryCount: Int = 15
+  /// A crash that was counted against a suspect.
+  private struct Blame {
+    var time: Instant
+    let suspect: DeliveryHistory
+  }
+
+  /// A run that has not ended.
+  private struct Run {
+    let taskNumber: Int
+    let startTime: Instant
+    let isLastStart: Bool
+  }
+
+  package static let suspiciousDeliveryCount: Int = 3
+  /// The lowest delivery limit at which these rules keep every task, unless its copy is refused or blocked.
+  package static let lowestSafeDeliveryLimit: Int = 5
   package static let maxRecordedStarts: Int = 5
   /// How long a crash counts after its discovery; by then, other workers have received the crashed worker's tasks.
   static let crashRelevanceDuration: Duration = .seconds(60)
-  /// Redelivered tasks that start within this time of each other may come from the same crashed worker.
-  private static let simultaneousStartWindow: Duration = .seconds(1)
+  /// Suspects whose turns come within this time of each other may come from the same crash.
+  private static let sameCrashWindow: Duration = .seconds(1)
+  /// For this long, a run that may be that of a poison message is expected to crash the worker at any moment.
+  private static let earlyCrashWindow: Duration = .seconds(1)
   /// A poison message usually crashes its worker sooner than this.
   private static let isolationDuration: Duration = .seconds(10)
   private static let maxWaitForFirstCopies: Duration = .seconds(2)
 
   private let jobs: Int
+  /// How many tasks one process holds at once, which is 1 without `--batch` and `--window`.
   private let tasksPerJob: Int
   private let retriesByBroker: Bool
   /// `maxWaitForFirstCopies`, or less if that would use up a short `--max-time`.
   private let waitForFirstCopies: Duration
-  /// The starts that were recorded within the last `simultaneousStartWindow`; `number` counts each within its task.
-  private var recentStarts: [(time: Instant, number: Int)] = []
+  /// The blames of the last `sameCrashWindow`.
+  private var recentBlames: [Blame] = []
   private var firstCopies: FirstCopies = .notSent
-  /// Until when even a task with only one recorded start runs isolated.
-  private var heightenedSuspicionDeadline: Instant = .past
-  /// The latest isolated run and the latest risky run, each until it ends.
-  private var isolatedRun: (taskNumber: Int, startTime: Instant)?
-  private var riskyRun: (taskNumber: Int, startTime: Instant)?
+  /// The end of the *alert*, which is the minute after an earlier suspect was redelivered, probably by a crash.
+  private var alertEnd: Instant = .past
+  /// The latest run of a task that `isolationEnd` isolates.
+  private var isolatedRun: Run?
+  /// The latest run of a task that is redelivered or has recorded starts.
+  private var riskyRun: Run?
 
   init(jobs: Int, tasksPerJob: Int, retriesByBroker: Bool, maxTime: Duration?) {
     self.jobs = jobs
@@ -85,69 +110,90 @@ package struct RedeliveryPolicy {
     waitForFirstCopies = min(Self.maxWaitForFirstCopies, maxTime.map { $0 / 2 } ?? Self.maxWaitForFirstCopies)
   }
 
-  /// Decides about a task that cannot start now, or whose earlier delivery `isRunning` in this worker (rule 8).
-  func decideStay(of history: DeliveryHistory, isRunning: Bool = false) -> Action {
-    guard history.isNearDeliveryLimit, !retriesByBroker else { return .stay }
-    // The copy of a running task records that start, so that a crash of this worker still counts.
-    let starts = isRunning ? max(1, history.recordedStarts) : history.recordedStarts
-    return Self.decideReplacement(of: history, recording: starts)
-  }
+  // MARK: Rules 1 to 4
 
-  /// Decides about a task for which a worker with several queues has no room (rule 7).
-  func decideWithoutRoom(for history: DeliveryHistory, at now: Instant) -> Action {
-    guard now < isolationDeadline(of: history), !retriesByBroker else { return .release }
-    return Self.decideReplacement(of: history, recording: history.recordedStarts)
-  }
-
-  /// Decides about a task that needs a copy at once; a poison message is parked instead (rule 1).
-  static func decideReplacement(of history: DeliveryHistory, recording starts: Int) -> Action {
-    history.isPoison ? .park(recordedStarts: history.recordedStarts) : .replace(recordedStarts: starts)
-  }
-
-  /// Decides whether the next task is parked, is replaced, or starts once `decideHoldBack` lets it (rules 1 to 3).
+  /// Decides whether the next task is parked, is replaced, or starts once `decideHoldBack` lets it.
+  ///
+  /// `mayHaveCrashed` asks the queue's `CrashMarker` whether a worker has recently crashed on this machine. Only after
+  /// such a call can the next worker notice a crash of this one.
   mutating func decideStart(
     of history: DeliveryHistory, runningCount: Int, at now: Instant, mayHaveCrashed: () -> Bool
   ) -> Action {
-    let starts = history.recordedStarts
-    guard !retriesByBroker else { return history.isPoison ? .park(recordedStarts: starts) : .start }
+    forgetOldBlames(at: now)
+    // From RabbitMQ 4.3 on, a delivery count has only rejects and lost consumers.
+    let mayCountBeFromCrashes: Bool =
+      !retriesByBroker && history.hasSuspiciousCount && (history.countsOnlyFailures || mayHaveCrashed())
+    if history.wasSuspectBefore, history.recordedStarts > 0 || mayCountBeFromCrashes {
+      alertEnd = now + Self.crashRelevanceDuration
+    }
+    if history.isPoison { return .park(countedCrashes: history.recordedStarts) }
+    guard !retriesByBroker,
+      isSuspect(history, runningCount: runningCount, at: now, mayHaveCrashed: mayHaveCrashed)
+    else { return .start }
+
+    if firstCopies == .notSent { firstCopies = .sent(deadline: now + waitForFirstCopies) }
+    guard isBlamed(history, runningCount: runningCount) else {
+      return .replace(recordedStarts: history.recordedStarts)
+    }
+    recentBlames.append(Blame(time: now, suspect: history))
+    let starts: Int = history.recordedStarts + 1
+    guard mayCountBeFromCrashes, history.countedCrashes >= Self.maxRecordedStarts else {
+      return .replace(recordedStarts: starts)
+    }
+    return .replaceOrPark(recordedStarts: starts, countedCrashes: history.countedCrashes)
+  }
+
+  private mutating func forgetOldBlames(at now: Instant) {
     if case .awaited(let deadline) = firstCopies {
-      // No task has started during the wait, so the time that it took must not make further tasks suspects.
-      recentStarts = recentStarts.map { (now, $0.number) }
+      // No task has had its turn during the wait, so the tasks behind the wait still belong to the same crash.
+      for index in recentBlames.indices { recentBlames[index].time = now }
       firstCopies = .sent(deadline: deadline)
     }
-    recentStarts.removeAll { $0.time + Self.simultaneousStartWindow <= now }
-    let hasCrashedAgain = starts > 0 && history.isRedelivered
-    if hasCrashedAgain { heightenedSuspicionDeadline = now + Self.crashRelevanceDuration }
-    if history.isPoison { return .park(recordedStarts: starts) }
+    recentBlames.removeAll { $0.time + Self.sameCrashWindow <= now }
+  }
 
-    if history.isUncountedRedelivery {
-      if let riskyRun, now < riskyRun.startTime + Self.simultaneousStartWindow { return .start }
-      guard runningCount + recentStarts.count < jobs * tasksPerJob, mayHaveCrashed() else { return .start }
-    } else {
-      guard hasCrashedAgain || history.deliveryCount >= Self.suspiciousDeliveryCount else { return .start }
+  /// Returns whether a task must be replaced before it runs.
+  ///
+  /// A classic queue only says that a task is redelivered, even after `workq peek`. Without a recorded start, such a task
+  /// is a suspect if a worker has crashed on this machine, and the task is among the first that this worker could run.
+  private func isSuspect(
+    _ history: DeliveryHistory, runningCount: Int, at now: Instant, mayHaveCrashed: () -> Bool
+  ) -> Bool {
+    guard history.isUncountedRedelivery else { return history.hasSuspiciousCount || history.wasSuspectBefore }
+    // The run that has just begun may be about to crash the worker, so no replacement should begin now (rule 6).
+    if let riskyRun, now < riskyRun.startTime + Self.earlyCrashWindow { return false }
+    return runningCount + recentBlames.count < jobs * tasksPerJob && mayHaveCrashed()
+  }
+
+  /// Returns whether a suspect can have caused a crash, whose running tasks are redelivered ahead of its prefetched ones.
+  ///
+  /// The crashed worker is taken to have had this worker's options. So of new suspects, as many are blamed as there is
+  /// room to run. Earlier suspects have run isolated, so only the first of those is blamed.
+  private func isBlamed(_ history: DeliveryHistory, runningCount: Int) -> Bool {
+    if history.wasSuspectBefore {
+      // A suspect with more crashes may be the task that was just blamed, and has crashed another worker since.
+      return !recentBlames.contains {
+        $0.suspect.wasSuspectBefore && $0.suspect.countedCrashes >= history.countedCrashes
+      }
     }
-    if firstCopies == .notSent { firstCopies = .sent(deadline: now + waitForFirstCopies) }
-    guard mayHaveBeenRunning(history, beside: runningCount) else { return .replace(recordedStarts: starts) }
-    recentStarts.append((now, starts + 1))
-    return .replace(recordedStarts: starts + 1)
-  }
-
-  private func mayHaveBeenRunning(_ history: DeliveryHistory, beside runningCount: Int) -> Bool {
-    if history.recordedStarts > 0 { return !recentStarts.contains { $0.number > 1 } }
-    if tasksPerJob == 1 { return runningCount + recentStarts.count < jobs }
+    if tasksPerJob == 1 { return runningCount + recentBlames.count < jobs }
     // `runningCount` is of no use here, because it includes the tasks of a batch that is still filling.
-    return recentStarts.count { $0.number == 1 } < jobs * tasksPerJob
+    return recentBlames.count { !$0.suspect.wasSuspectBefore } < jobs * tasksPerJob
   }
 
-  /// Decides whether the next task is held back, if it is not replaced (rules 4 and 5).
+  // MARK: Rules 5 and 6
+
+  /// Decides whether the next task is held back, if it is not replaced.
   mutating func decideHoldBack(of history: DeliveryHistory, copies: Copies, at now: Instant) -> Action {
-    if history.recordedStarts > 0 {
+    if history.recordedStarts > 0 || now < isolationEnd(of: history) {
       guard copies == .complete else { return .holdBack(until: .never) }
       guard let isolatedRun else { return .start }
-      let isolationEnd = isolatedRun.startTime + Self.isolationDuration
-      return .holdBack(until: min(isolationEnd, isolationDeadline(of: history)))
+      // A long, innocent task would be blamed for each crash beside it, so no isolated task starts during its last start.
+      if isolatedRun.isLastStart { return .holdBack(until: .never) }
+      return .holdBack(until: min(isolatedRun.startTime + Self.isolationDuration, isolationEnd(of: history)))
     }
-    // A poison message that is no suspect yet could otherwise undo the replacements ahead of it, in each worker anew.
+    // Any other redelivered task waits only for the worker's first copies, and briefly. It may be a poison message that is
+    // no suspect yet, and would then undo the replacements ahead of it in each new worker.
     guard history.isRedelivered, copies == .underway else { return .start }
     switch firstCopies {
     case .notSent:
@@ -158,9 +204,22 @@ package struct RedeliveryPolicy {
     }
   }
 
+  /// Returns until when a task is isolated, which means that it waits for the latest isolated run: for `isolationDuration`
+  /// at most, unless that run is a last start.
+  ///
+  /// A task with several recorded starts is always isolated. A task with one start, or a suspect whose copy has failed, is
+  /// isolated only during an alert, because most of those tasks have only lost their connections. For a last start, any
+  /// earlier alert is enough, because the task may have waited for other last starts.
+  private func isolationEnd(of history: DeliveryHistory) -> Instant {
+    if history.isAlwaysIsolated || (history.isLastStart && alertEnd != .past) { return .never }
+    return history.recordedStarts == 1 || history.hasSuspiciousCount ? alertEnd : .past
+  }
+
   mutating func didStart(taskNumber: Int, with history: DeliveryHistory, at now: Instant) {
-    if now < isolationDeadline(of: history) { isolatedRun = (taskNumber, now) }
-    if history.isRedelivered || history.recordedStarts > 0 { riskyRun = (taskNumber, now) }
+    guard history.isRedelivered || history.recordedStarts > 0 else { return }
+    let run: Run = Run(taskNumber: taskNumber, startTime: now, isLastStart: history.isLastStart)
+    riskyRun = run
+    if now < isolationEnd(of: history) { isolatedRun = run }
   }
 
   mutating func didEnd(taskNumber: Int) {
@@ -168,23 +227,33 @@ package struct RedeliveryPolicy {
     if riskyRun?.taskNumber == taskNumber { riskyRun = nil }
   }
 
-  /// Returns until when a task must run isolated.
-  private func isolationDeadline(of history: DeliveryHistory) -> Instant {
-    if history.isAlwaysIsolated { return .never }
-    return history.recordedStarts == 1 ? heightenedSuspicionDeadline : .past
+  // MARK: Rules 7 and 8
+
+  /// Decides about a task that cannot start now, or whose earlier delivery `isRunning` in this worker.
+  func decideStay(of history: DeliveryHistory, isRunning: Bool = false) -> Action {
+    guard history.isNearDeliveryLimit, !retriesByBroker else { return .stay }
+    // The copy of a running task has a recorded start, so that a crash of this worker still counts.
+    let starts: Int = isRunning ? max(1, history.recordedStarts) : history.recordedStarts
+    return Self.decideReplacement(of: history, recording: starts)
   }
 
-  /// Decides how a task returns to its queue without a result, as in a shutdown or a pause (rule 6).
+  /// Decides about a task that needs a copy at once; a poison message is parked instead (rule 1).
+  static func decideReplacement(of history: DeliveryHistory, recording starts: Int) -> Action {
+    history.isPoison ? .park(countedCrashes: history.recordedStarts) : .replace(recordedStarts: starts)
+  }
+
+  /// Decides how a task returns to its queue without a result, as in a shutdown or a pause.
   ///
-  /// A task that `isKept` for another worker stays in its place if possible, because that worker may have ended before a
-  /// copy is delivered. A task that `isAcked`, by `--no-ack`, can return only as a copy.
+  /// Where a nack raises the delivery count, a task is nacked only once, because the limit is unknown. But a redelivery
+  /// that `isKept`, because the task still runs in a worker that has lost its connection, stays in its place for as long as
+  /// that is safe: that worker may have ended before a copy is delivered. A task that `isAcked`, by `--no-ack`, can return only as a copy.
   static func decideRelease(
     of history: DeliveryHistory, on version: BrokerVersion?, isKept: Bool, isAcked: Bool,
     retriesByBroker: Bool
   ) -> Action {
-    let isNackRisky = history.mustNotBeRequeued || (!isKept && history.mustBeReplaced(on: version))
+    let isNackRisky: Bool = history.mustNotBeRequeued || (!isKept && history.hasCountedRequeue(on: version))
     guard isAcked || (isNackRisky && !retriesByBroker) else { return .nack }
-    return .replace(recordedStarts: max(0, history.recordedStarts - 1))
+    return .replace(recordedStarts: history.recordedStarts)
   }
 }
 
@@ -193,19 +262,25 @@ extension DeliveryHistory {
   var isPoison: Bool { recordedStarts >= RedeliveryPolicy.maxRecordedStarts && isRedelivered }
   /// Whether the task runs isolated at any time, and shares no batch.
   var isAlwaysIsolated: Bool { recordedStarts > 1 }
-  var isNearDeliveryLimit: Bool { deliveryCount >= RedeliveryPolicy.criticalDeliveryCount }
+  /// Whether the lowest safe delivery limit allows only one more requeue.
+  var isNearDeliveryLimit: Bool { deliveryCount + 1 >= RedeliveryPolicy.lowestSafeDeliveryLimit }
+  /// Whether another requeue would bring the task too close to a delivery limit, or would look like a crash.
+  var mustNotBeRequeued: Bool { isNearDeliveryLimit || recordedStarts > 0 }
 
-  /// Whether another requeue would bring the task too close to the default delivery limit, or would look like a crash.
-  var mustNotBeRequeued: Bool {
-    deliveryCount >= RedeliveryPolicy.suspiciousDeliveryCount || recordedStarts > 0
+  /// Returns whether the task has a delivery count, on a RabbitMQ at which a nack would raise that count.
+  func hasCountedRequeue(on version: BrokerVersion?) -> Bool {
+    deliveryCount > 0 && version?.countsEveryRequeue == true
   }
 
-  /// Returns whether a nack could get the task dropped or parked; false if the broker is not RabbitMQ.
-  ///
-  /// A policy can set any delivery limit, which AMQP does not reveal. So where a nack counts, a task is nacked only once.
-  package func mustBeReplaced(on version: BrokerVersion?) -> Bool {
-    guard let version else { return false }
-    let maxDeliveryCount = version.countsEveryRequeue ? 1 : RedeliveryPolicy.suspiciousDeliveryCount
-    return recordedStarts >= RedeliveryPolicy.maxRecordedStarts || deliveryCount >= maxDeliveryCount
+  fileprivate var hasSuspiciousCount: Bool { deliveryCount >= RedeliveryPolicy.suspiciousDeliveryCount }
+
+  /// Whether the task was already suspected at its previous delivery: as a blamed copy, or because its copy had failed.
+  fileprivate var wasSuspectBefore: Bool {
+    isRedelivered && (recordedStarts > 0 || deliveryCount > RedeliveryPolicy.suspiciousDeliveryCount)
   }
+
+  /// The crashes of the task's earlier copies, which are its recorded starts less one, and the requeues of this message.
+  fileprivate var countedCrashes: Int { max(0, recordedStarts - 1) + deliveryCount }
+  /// Whether a crash during the next run would park the task.
+  fileprivate var isLastStart: Bool { countedCrashes + 1 >= RedeliveryPolicy.maxRecordedStarts }
 }

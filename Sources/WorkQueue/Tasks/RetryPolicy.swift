@@ -123,6 +123,13 @@ package struct RetryPolicy: Equatable, Sendable {
     possibleDelays.first { $0 >= requestedDelay } ?? DelayQueue.maxDelay
   }
 
+  /// Returns how long a task waits for room in its failed queue, if it has waited `postponementCount` times before.
+  ///
+  /// The delay doubles, so that any number of such tasks soon leaves the workers time for other tasks, and lets a drain end.
+  func delayBeforeParking(postponementCount: Int) -> Duration {
+    delay(atLeast: RetryPolicy().delay(afterAttempt: postponementCount + 1))
+  }
+
   /// The different delays that `delay(afterAttempt:)` has before the last attempt, the shortest first.
   var backoffDelays: [Duration] {
     var delays: [Duration] = []

@@ -91,7 +91,7 @@ package final class QueueSetup {
     }
   }
 
-  /// Returns the declaration of a failed queue, which has no delivery limit so that inspecting it cannot empty it.
+  /// Returns the declaration of a failed queue, which neither a policy's length limit nor inspecting it can empty.
   ///
   /// From RabbitMQ 4.0 on, a quorum queue drops a task after 20 deliveries by default, and each `peek` is a delivery.
   /// The value -1 turns that limit off. Earlier versions have no default limit, and RabbitMQ 3.10 takes -1 for a limit
@@ -99,7 +99,7 @@ package final class QueueSetup {
   package static func failedQueueDeclaration(_ name: String, version: BrokerVersion?) -> Queue {
     var queue = Queue(name: name, type: .quorum)
     if version?.hasDefaultDeliveryLimit == true { queue.arguments["x-delivery-limit"] = .int64(-1) }
-    return queue
+    return queue.refusingWhenFull
   }
 }
 

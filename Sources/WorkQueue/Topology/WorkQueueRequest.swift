@@ -36,6 +36,13 @@ package struct WorkQueueRequest {
 
   /// Returns the declaration that creates the queue; `version` is nil for a broker that is not RabbitMQ.
   package func newDeclaration(on version: BrokerVersion?) -> Queue {
+    let declaration: Queue = workQueueDeclaration(on: version)
+    let isFailedQueue: Bool =
+      declaration.arguments.queueType == .quorum && RelatedQueueNames.isFailedQueue(queue.name)
+    return isFailedQueue ? declaration.refusingWhenFull : declaration
+  }
+
+  private func workQueueDeclaration(on version: BrokerVersion?) -> Queue {
     guard queue.arguments.queueType == nil, !excludesDefaultQueue else { return queue }
     if let preferredType { return Queue(name: queue.name, type: preferredType, arguments: queue.arguments) }
     return version?.classicQueuesSkipFsync == true ? defaultQueue : queue
@@ -45,27 +52,28 @@ package struct WorkQueueRequest {
   private var defaultQueue: Queue {
     var arguments: FieldTable = queue.arguments
     arguments.queueType = .quorum
-    let hasLengthLimit: Bool = arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
-    // An overfull queue refuses the copies that count a poison message's starts, so only the broker's own delivery limit
-    // can remove that message.
-    let needsDeliveryLimit: Bool = hasLengthLimit && arguments["x-dead-letter-exchange"] != nil
+    // An overfull queue refuses the copies that count a poison message's starts. The broker's own delivery limit then
+    // removes that message even if no worker can tell its crashes from readings.
+    let needsDeliveryLimit: Bool = queue.hasLengthLimit && arguments["x-dead-letter-exchange"] != nil
     if arguments["x-delivery-limit"] == nil, !needsDeliveryLimit {
       arguments["x-delivery-limit"] = .int64(Self.defaultDeliveryLimit)
     }
-    // A user who sets a length limit expects the broker's default, which drops the oldest task.
-    if arguments["x-overflow"] == nil, !hasLengthLimit { arguments["x-overflow"] = .text("reject-publish") }
-    return Queue(name: queue.name, arguments: arguments)
+    return Queue(name: queue.name, arguments: arguments).refusingWhenFull
   }
 
   /// Returns the declarations of which an existing queue must match one, beginning with `newDeclaration(on:)`.
   ///
-  /// The others are the queue as it was requested, and the default queue unless the request asks for another queue.
+  /// The others are the queue as it was requested, the default queue unless the request asks for another queue, and a
+  /// worker's failed queue of any name if that differs from the request only in its `x-overflow`.
   package func acceptedDeclarations(on version: BrokerVersion?) -> [Queue] {
-    var candidates: [Queue] = [queue]
+    var candidates: [Queue] = [workQueueDeclaration(on: version), queue]
     let type: QueueType? = queue.arguments.queueType
     if !excludesDefaultQueue, type == .quorum || (type == nil && version?.classicQueuesSkipFsync == true) {
       candidates.append(defaultQueue)
     }
+    let refusingQueue: Queue = workQueueDeclaration(on: version).refusingWhenFull
+    let failedQueue: Queue = QueueSetup.failedQueueDeclaration(queue.name, version: version)
+    if refusingQueue.sortedArguments == failedQueue.sortedArguments { candidates.append(refusingQueue) }
     var declarations: [Queue] = [newDeclaration(on: version)]
     for candidate in candidates where !declarations.contains(candidate) { declarations.append(candidate) }
     return declarations
@@ -77,5 +85,23 @@ package struct WorkQueueRequest {
   package func mayFallBack(from declaration: Queue, after error: AMQPError) -> Bool {
     guard preferredType == nil, declaration != queue else { return false }
     return error.mismatch == nil && [.preconditionFailed, .unsupported].contains(error.kind)
+  }
+}
+
+extension Queue {
+  /// This declaration with `reject-publish`, so that a length limit from a policy drops no task.
+  ///
+  /// A user who sets a length limit expects the broker's default, which drops the oldest task.
+  var refusingWhenFull: Queue {
+    guard arguments["x-overflow"] == nil, !hasLengthLimit else { return self }
+    var queue: Queue = self
+    queue.arguments["x-overflow"] = .text("reject-publish")
+    return queue
+  }
+
+  fileprivate var sortedArguments: [FieldTable.Entry] { arguments.entries.sorted { $0.name < $1.name } }
+
+  fileprivate var hasLengthLimit: Bool {
+    arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
   }
 }

@@ -212,7 +212,8 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     case .counted(let snapshots):
       let families: [QueueFamily] = snapshots.map(\.family)
       var check: RetryCheck = makeRetryCheck(of: families)
-      if idlePeriod.expectsSubscriptions, check.waitAtOnce(after: snapshots) == .beganWaiting {
+      let mayWait: Bool = idlePeriod.expectsSubscriptions && !hasPostponedParking
+      if mayWait, check.waitAtOnce(after: snapshots) == .beganWaiting {
         beginWaiting(for: check)
       } else {
         enter(.awaitingFinalZero(families))
@@ -224,6 +225,11 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   private func makeRetryCheck(of families: [QueueFamily]) -> RetryCheck {
     RetryCheck(families: families, counter: counter, waitsForRetries: limits.waitsForRetries, timer: timer)
   }
+
+  /// Whether tasks wait in the retry queues for room in a failed queue, perhaps for ever.
+  ///
+  /// No count tells those from the retries of other runs. So the drain waits for neither, and fails in any case.
+  private var hasPostponedParking: Bool { consumers.contains { $0.queue.counts[.postponed] > 0 } }
 
   private func beginWaiting(for check: RetryCheck) {
     enter(.checkingRetries(check))
@@ -259,7 +265,9 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   private func finishSecondStep(families: [QueueFamily], retries: RetryCalendar) -> Verdict {
     let hasRetryQueue: Bool = families.contains { $0.members.contains { $0.role == .retry } }
     // A retry of this worker decides the exit code, whatever other runs have left.
-    guard hasRetryQueue, retries.scheduledCount(after: timer.currentTime()) == 0 else { return .noTasksLeft }
+    guard hasRetryQueue, !hasPostponedParking, retries.scheduledCount(after: timer.currentTime()) == 0 else {
+      return .noTasksLeft
+    }
     // A throttled drain has no consumer, and must not get one during the check.
     idlePeriod.wantsTasks = false
     enter(.checkingRetries(makeRetryCheck(of: families)))

@@ -13,6 +13,8 @@ package struct TaskCounts: Equatable, Sendable {
     /// The task has failed, and is back in its queue without a delay.
     case requeued
     case parked
+    /// The task waits in a retry queue, because its failed queue is full; it is counted again each time that it returns.
+    case postponed
     case dropped
     /// The task is back in its queue without having failed, because it was not started or was interrupted.
     case released
@@ -33,14 +35,14 @@ package struct TaskCounts: Equatable, Sendable {
     var isRequeuedAtOnce: Bool {
       switch self {
       case .requeued, .released, .uncounted: true
-      case .done, .retried, .parked, .dropped, .unpublishable, .orphaned, .publishAbandoned: false
+      case .done, .retried, .parked, .postponed, .dropped, .unpublishable, .orphaned, .publishAbandoned: false
       }
     }
 
     /// Whether such a task adds to the worker's throughput, because its attempt has come to a result.
     fileprivate var isFinishedAttempt: Bool {
       switch self {
-      case .done, .retried, .requeued, .parked, .dropped, .orphaned: true
+      case .done, .retried, .requeued, .parked, .postponed, .dropped, .orphaned: true
       case .released, .unpublishable, .publishAbandoned, .uncounted: false
       }
     }
@@ -61,6 +63,8 @@ package struct TaskCounts: Equatable, Sendable {
   package internal(set) var settledAfterRedelivery: Int = 0
   /// The retries that this worker has scheduled and that are still to come; set only in the sum of all queues.
   package var scheduledRetryCount: Int = 0
+  /// The tasks whose parking this worker has postponed, and that have not come back; set only in the sum of all queues.
+  package var awaitingParkingCount: Int = 0
   /// This worker's retries that were due at its stop, and have not started here, by the name of their work queue.
   ///
   /// Each retry either waits in that queue, or has gone to another worker. This is set only at the worker's exit, and
@@ -106,7 +110,7 @@ package struct TaskCounts: Equatable, Sendable {
     case .released, .publishAbandoned:
       if counter == .publishAbandoned { self[.released] += 1 }
       if isLost { lostCount += 1 }
-    case .done, .requeued, .unpublishable, .orphaned, .uncounted:
+    case .done, .requeued, .postponed, .unpublishable, .orphaned, .uncounted:
       break
     }
   }

@@ -86,8 +86,6 @@ extension Worker {
     package func family(of queue: String, registry: RegistryContents?, usedQueues: Set<String> = [])
       -> QueueFamily
     {
-      // The retries of `--retry-by broker` are in no queue of their own.
-      guard !retryPolicy.retriesByBroker else { return QueueFamily(workQueue: queue, relatedNames: []) }
       let names: Set<String> = usedQueues.union(registry?.entries[queue] ?? [])
       // The time only matters for the names of delay queues.
       let family: QueueFamily = QueueFamily(

@@ -130,8 +130,8 @@ enum DeclareAdvice {
     guard arguments["x-dead-letter-exchange"] == nil else { return warnings }
     // Workers replace a task with a fresh copy before it can reach a higher limit. The advised limit is higher still,
     // because only from that count on does a worker wait for a copy that an alarm blocks.
-    let lowestSafeLimit = Int64(RedeliveryPolicy.suspiciousDeliveryCount)
-    let advisedLimit = RedeliveryPolicy.criticalDeliveryCount
+    let lowestSafeLimit = Int64(RedeliveryPolicy.lowestSafeDeliveryLimit)
+    let advisedLimit = DeliveryLimitGuard.criticalDeliveryCount
     if case .int64(let limit) = arguments["x-delivery-limit"], (0..<lowestSafeLimit).contains(limit) {
       warnings.append(
         "with --delivery-limit \(limit), lost connections and killed workers can make the broker drop a task "

@@ -29,7 +29,9 @@ struct RecreatePlan {
   mutating func addFailedQueueArguments(for version: BrokerVersion?) {
     let arguments: FieldTable = declaration.arguments
     guard RelatedQueueNames.isFailedQueue(name), arguments.queueType == .quorum else { return }
-    let usualArguments: FieldTable = QueueSetup.failedQueueDeclaration(name, version: version).arguments
+    var usualArguments: FieldTable = QueueSetup.failedQueueDeclaration(name, version: version).arguments
+    // `WorkQueueRequest` adds this argument to a new queue, and accepts an existing queue without it.
+    usualArguments["x-overflow"] = nil
     settings.declare.queue.extraArguments += usualArguments.entries.filter { arguments[$0.name] == nil }
   }
 

@@ -15,7 +15,7 @@ extension TaskCounts.Counter {
     case .released: .released
     case .unpublishable: .held
     case .orphaned: .stale
-    case .publishAbandoned, .uncounted: nil
+    case .postponed, .publishAbandoned, .uncounted: nil
     }
   }
 
@@ -29,7 +29,7 @@ extension TaskCounts.Counter {
     case .dropped: "dropped"
     case .released: "released"
     case .orphaned: "stale"
-    case .unpublishable, .publishAbandoned, .uncounted: nil
+    case .postponed, .unpublishable, .publishAbandoned, .uncounted: nil
     }
   }
 
@@ -37,7 +37,8 @@ extension TaskCounts.Counter {
   fileprivate var isFinalFailure: Bool {
     switch self {
     case .parked, .dropped: true
-    case .done, .retried, .requeued, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted:
+    case .done, .retried, .requeued, .postponed, .released, .unpublishable, .orphaned, .publishAbandoned,
+      .uncounted:
       false
     }
   }
@@ -52,6 +53,8 @@ extension TaskCounts {
     let label: String
   }
 
+  private static var awaitingParkingLabel: String { "waiting to be parked" }
+
   /// The number of tasks that have failed and will not be retried.
   var finalFailureCount: Int { Counter.allCases.filter(\.isFinalFailure).reduce(0) { $0 + self[$1] } }
 
@@ -64,10 +67,11 @@ extension TaskCounts {
         Phrase(position: 2, count: self[.requeued] + self[.released] - lostCount, label: "requeued")
       case .released: Phrase(position: 3, count: lostCount, label: "lost")
       case .parked: Phrase(position: 4, count: self[counter], label: "parked")
-      case .dropped: Phrase(position: 5, count: self[counter], label: "dropped")
-      case .unpublishable: Phrase(position: 6, count: self[counter], label: "held")
+      case .postponed: Phrase(position: 5, count: awaitingParkingCount, label: Self.awaitingParkingLabel)
+      case .dropped: Phrase(position: 6, count: self[counter], label: "dropped")
+      case .unpublishable: Phrase(position: 7, count: self[counter], label: "held")
       case .orphaned:
-        Phrase(position: 7, count: self[counter] - settledAfterRedelivery, label: "to be redelivered")
+        Phrase(position: 8, count: self[counter] - settledAfterRedelivery, label: "to be redelivered")
       case .done, .publishAbandoned, .uncounted: nil
       }
     }
@@ -79,8 +83,9 @@ extension TaskCounts {
       switch counter {
       case .retried: Phrase(position: 1, count: scheduledRetryCount, label: "scheduled for retry")
       case .parked: Phrase(position: 2, count: self[counter], label: "parked")
-      case .dropped: Phrase(position: 3, count: self[counter], label: "dropped")
-      case .requeued: Phrase(position: 4, count: self[counter], label: "requeued")
+      case .postponed: Phrase(position: 3, count: awaitingParkingCount, label: Self.awaitingParkingLabel)
+      case .dropped: Phrase(position: 4, count: self[counter], label: "dropped")
+      case .requeued: Phrase(position: 5, count: self[counter], label: "requeued")
       case .done, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted: nil
       }
     }
@@ -95,11 +100,12 @@ extension TaskCounts {
       case .parked:
         Phrase(
           position: 1, count: self[counter], label: "parked in \(failedQueues.joined(separator: " or "))")
-      case .dropped: Phrase(position: 2, count: self[counter], label: "dropped")
+      case .postponed: Phrase(position: 2, count: awaitingParkingCount, label: Self.awaitingParkingLabel)
+      case .dropped: Phrase(position: 3, count: self[counter], label: "dropped")
       case .retried:
-        Phrase(position: 3, count: failsOnRetry ? scheduledRetryCount : 0, label: "scheduled for retry")
+        Phrase(position: 4, count: failsOnRetry ? scheduledRetryCount : 0, label: "scheduled for retry")
       case .unpublishable:
-        Phrase(position: 4, count: self[.unpublishable] + self[.publishAbandoned], label: unpublishedLabel)
+        Phrase(position: 5, count: self[.unpublishable] + self[.publishAbandoned], label: unpublishedLabel)
       case .done, .requeued, .released, .orphaned, .publishAbandoned, .uncounted: nil
       }
     }

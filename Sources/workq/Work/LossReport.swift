@@ -7,6 +7,8 @@ internal import WorkQueue
 final class LossReport {
   /// The time between two warnings about killed background processes.
   private static let killWarningInterval: Duration = .seconds(60)
+  /// The time between two warnings about one full failed queue.
+  private static let fullQueueWarningInterval: Duration = .seconds(3600)
 
   private let runsShellLines: Bool
   private let currentTime: () -> Instant
@@ -19,6 +21,7 @@ final class LossReport {
   private var lastUndeliverableQueue: String?
   private var hasReportedBrokenStdout: Bool = false
   private var queuesWithDeliveryLimitWarning: Set<String> = []
+  private var nextWarningTimesByFullQueue: [String: Instant] = [:]
 
   init(runsShellLines: Bool, currentTime: @escaping () -> Instant = { .now }) {
     self.runsShellLines = runsShellLines
@@ -49,6 +52,13 @@ final class LossReport {
         "a task of '\(queue)' may be dropped unless the queue has --dead-letter or a higher delivery limit: the broker "
         + "refused the task's copy, so the task was requeued near the default limit (see WHEN TASKS ARE LOST in "
         + "'man workq-queues')"
+    case .parkingPostponed(let task, _):
+      let queue: String = task.queue.failedQueue
+      guard nextWarningTimesByFullQueue[queue, default: .past] <= currentTime() else { return nil }
+      nextWarningTimesByFullQueue[queue] = currentTime() + Self.fullQueueWarningInterval
+      return
+        "'\(queue)' is full or unavailable, so failed tasks wait in retry queues until they can be parked "
+        + "(to make room, retry or purge the parked tasks)"
     case .killedBackgroundProcesses(let task):
       unreportedKillCount += 1
       lastKillTitle = task?.identifyingTitle

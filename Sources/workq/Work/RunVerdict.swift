@@ -127,6 +127,8 @@ struct RunVerdict {
 
   /// The advice on retries that are left, with a leading space.
   private var retryRemedy: String {
+    // `--retry-by broker` cannot wait for retries.
+    guard !options.retryPolicy.retriesByBroker else { return "" }
     // The idle timeout would end the wait for a later retry.
     let remedy: String =
       options.limits.idleTimeout == nil

@@ -50,6 +50,13 @@ extension WorkReport {
     case .replaced(let task, _): [.event: "replaced", .queue: task.queue.name]
     case .replacementFailed(let task, let reason):
       taskFields(of: task, merging: [.event: "not_replaced", .error: reason])
+    case .parkingPostponed(let task, let delay):
+      taskFields(
+        of: task,
+        merging: [
+          .event: "parking_postponed", .to: task.queue.failedQueue, .messageID: task.messageID,
+          .retryInSeconds: delay,
+        ])
     case .unpublishable(let task, let reason):
       taskFields(of: task, merging: [.event: "unpublishable", .error: reason])
     case .outputUndeliverable(let task, let queue, let reason, _):
@@ -118,6 +125,7 @@ extension WorkReport {
     case .queueSetup(.mayIgnoreQuorumArguments(let name, let serverVersion)):
       [.event: "classic_waiting_queue", .waitingQueue: name, .error: "\(serverVersion) may ignore the type"]
     case .unlimitedRequeues: [.event: "unlimited_requeues"]
+    case .retriesNotDelayed(let queue): [.event: "retries_not_delayed", .queue: queue]
     case .consumerTimeoutTooShort(_, let required, _): [.event: "timeout_too_short", .seconds: required]
     case .commandAvailable: [.event: "command_available"]
     case .strayResultLine(let reason): [.event: "stray_result", .error: reason]

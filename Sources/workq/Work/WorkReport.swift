@@ -42,7 +42,7 @@ struct WorkReport {
       if result.runResult == .outputLost || (hasDroppedOutput && task.hasStarted) {
         lossReport.takeBrokenStdoutWarning(requeuesTasks: options.acksAfterRun).map(console.alwaysWarn)
       }
-    case .longTask, .deferredResult, .parkedLate:
+    case .longTask, .deferredResult, .parkedLate, .parkingPostponed:
       break
     default:
       // Any other event means that no more lines about the tasks of a batch follow at once.
@@ -285,7 +285,11 @@ struct WorkReport {
     case .unlimitedRequeues(let serverVersion):
       "with --max-attempts 0, a task can be requeued without limit, but \(serverVersion) drops or dead-letters it "
         + "after 20 returns to a quorum queue, or after its --delivery-limit; to prevent that, workq replaces "
-        + "it with a copy at the queue's end after 10 returns, which is too late for a lower limit"
+        + "it with a copy at the queue's end after \(RedeliveryPolicy.suspiciousDeliveryCount) returns, which may be "
+        + "too late for a limit below \(RedeliveryPolicy.lowestSafeDeliveryLimit)"
+    case .retriesNotDelayed(let queue):
+      "'\(queue)' returns failed tasks without a delay, so a task uses up its attempts at once (give the queue a "
+        + "--retry-delay, or leave out --retry-by broker)"
     case .consumerTimeoutTooShort(let serverVersion, let required, let brokerDefault):
       "with this --timeout and --prefetch, a task can take \(required.formatted), but \(serverVersion) redelivers it "
         + "after its consumer_timeout, usually \(brokerDefault.formatted) (raise that in rabbitmq.conf, or with "

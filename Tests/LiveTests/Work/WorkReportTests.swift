@@ -111,6 +111,7 @@ import Testing
     }
     #expect(worker.error.ranges(of: "parked in").count == 1, "\(worker.error)")
     try Program.workq("purge", "--force", "\(queue).failed").succeed()
-    try worker.waitForError("[2] b: parked in '\(queue).failed'")
+    try Program.workq("retry", queue, "--now").succeed()
+    try worker.waitForError("[3] b: parked in '\(queue).failed'")
   }
 }

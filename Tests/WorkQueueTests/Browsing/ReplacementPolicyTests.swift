@@ -33,10 +33,10 @@ import Testing
     #expect(replaced([0, 1, 0, 0], readyCount: 1000, on: version) == [2, 3, 4])
   }
 
-  @Test func `in a long queue, only tasks are replaced that were requeued three times`() {
+  @Test func `in a long queue, only tasks are replaced that were requeued twice`() {
     let version = BrokerVersion(major: 4, minor: 0)
-    #expect(replaced([2, 3, 1, 4, 0], readyCount: 1001, on: version) == [2, 4])
-    #expect(replaced([2, 3, 1, 4, 0], readyCount: 1001, visitCount: .max, on: version) == [2, 3, 4, 5])
+    #expect(replaced([1, 2, 1, 4, 0], readyCount: 1001, on: version) == [2, 4])
+    #expect(replaced([1, 2, 1, 4, 0], readyCount: 1001, visitCount: .max, on: version) == [2, 3, 4, 5])
   }
 
   @Test func `large tasks do not follow a task that was requeued`() {

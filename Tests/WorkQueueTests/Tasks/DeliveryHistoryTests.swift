@@ -39,9 +39,9 @@ import Testing
   }
 
   @Test(
-    arguments: [(9, nil, false), (10, nil, true), (nil, 1, true), (nil, nil, false)]
+    arguments: [(3, nil, false), (4, nil, true), (nil, 1, true), (nil, nil, false)]
       as [(Int64?, Int64?, Bool)])
-  func `a task must not be requeued after 10 requeues or with a recorded start`(
+  func `a task must not be requeued after 4 requeues or with a recorded start`(
     returns: Int64?, starts: Int64?, mustNotReturn: Bool
   ) {
     #expect(history(returns: returns, starts: starts).mustNotBeRequeued == mustNotReturn)

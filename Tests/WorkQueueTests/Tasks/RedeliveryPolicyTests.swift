@@ -21,6 +21,15 @@ import Testing
       headers: ["x-delivery-count": .int64(count), TaskHeaders.starts: .int64(starts)], isRedelivered: true)
   }
 
+  /// A redelivery by a quorum queue of RabbitMQ 4.3, whose count no nack raises.
+  private static func crashed(count: Int64, starts: Int64 = 0) -> DeliveryHistory {
+    let headers: FieldTable = [
+      "x-delivery-count": .int64(count), "x-acquired-count": .int64(count),
+      TaskHeaders.starts: .int64(starts),
+    ]
+    return DeliveryHistory(headers: headers, isRedelivered: true)
+  }
+
   /// A redelivery by a classic queue.
   private static func classic(starts: Int64 = 0) -> DeliveryHistory {
     DeliveryHistory(headers: [TaskHeaders.starts: .int64(starts)], isRedelivered: true)
@@ -43,16 +52,19 @@ import Testing
     policy.decideStart(of: history, runningCount: running, at: time(seconds)) { true }
   }
 
-  // MARK: Rules 1 to 3
+  // MARK: Rules 1 to 4
 
   @Test(
     arguments: [
       (fresh(), .start), (fresh(starts: 0), .start), (fresh(starts: 1), .start), (fresh(starts: 7), .start),
       (DeliveryHistory(headers: ["x-delivery-count": .int64(19)]), .start),
-      (quorum(count: 9), .start), (quorum(count: 10), copy(1)), (quorum(count: 19), copy(1)),
+      (quorum(count: 1), .start), (quorum(count: 2), .start), (quorum(count: 3), copy(1)),
+      (quorum(count: 4), copy(1)), (quorum(count: 5), .replaceOrPark(recordedStarts: 1, countedCrashes: 5)),
+      (quorum(count: 2, starts: 3), copy(4)),
+      (quorum(count: 3, starts: 3), .replaceOrPark(recordedStarts: 4, countedCrashes: 5)),
       (quorum(count: 1, starts: 1), copy(2)), (quorum(count: 1, starts: 4), copy(5)),
-      (quorum(count: 1, starts: 5), .park(recordedStarts: 5)),
-      (classic(), copy(1)), (classic(starts: 1), copy(2)), (classic(starts: 6), .park(recordedStarts: 6)),
+      (quorum(count: 1, starts: 5), .park(countedCrashes: 5)),
+      (classic(), copy(1)), (classic(starts: 1), copy(2)), (classic(starts: 6), .park(countedCrashes: 6)),
     ] as [(DeliveryHistory, Action)])
   func `starts, replaces or parks the next task`(history: DeliveryHistory, action: Action) {
     var policy = makePolicy()
@@ -60,7 +72,7 @@ import Testing
   }
 
   @Test(arguments: [(classic(), true), (fresh(), false), (quorum(count: 1), false)])
-  func `looks for a crash only if the queue counts nothing, and starts the task if there was none`(
+  func `looks for a crash if the queue counts nothing, and starts the task if there was none`(
     history: DeliveryHistory, looks: Bool
   ) {
     var policy = makePolicy()
@@ -73,12 +85,25 @@ import Testing
     #expect(hasLooked == looks)
   }
 
+  /// Up to RabbitMQ 4.2, readings and orderly stops raise the count of a task in a full queue, too.
   @Test(
     arguments: [
+      (quorum(count: 50), copy(1)), (crashed(count: 5), .replaceOrPark(recordedStarts: 1, countedCrashes: 5)),
+    ] as [(DeliveryHistory, Action)])
+  func `without a crash on this machine, parks only for a count that no nack raises`(
+    history: DeliveryHistory, action: Action
+  ) {
+    var policy = makePolicy()
+    #expect(policy.decideStart(of: history, runningCount: 0, at: start) { false } == action)
+  }
+
+  @Test(
+    arguments: [
+      (crashed(count: 5), 3, 1, 0, [.replaceOrPark(recordedStarts: 1, countedCrashes: 5), copy(0), copy(0)]),
       (classic(), 3, 1, 0, [copy(1), copy(1), copy(1), .start]),
       (classic(), 3, 1, 2, [copy(1), .start, .start, .start]),
-      (quorum(count: 10), 3, 1, 1, [copy(1), copy(1), copy(0), copy(0)]),
-      (quorum(count: 10), 1, 3, 2, [copy(1), copy(1), copy(1), copy(0)]),
+      (quorum(count: 3), 3, 1, 1, [copy(1), copy(1), copy(0), copy(0)]),
+      (quorum(count: 3), 1, 3, 2, [copy(1), copy(1), copy(1), copy(0)]),
       (classic(starts: 1), 3, 1, 0, [copy(2), copy(1), copy(1), copy(1)]),
     ] as [(DeliveryHistory, Int, Int, Int, [Action])])
   func `records a start only for the suspects that can have been running`(
@@ -87,6 +112,12 @@ import Testing
     var policy = makePolicy(jobs: jobs, tasksPerJob: tasksPerJob)
     let decided = actions.map { _ in next(history, in: &policy, running: running) }
     #expect(decided == actions)
+  }
+
+  @Test func `a suspect that has just crashed another worker is blamed again`() {
+    var policy = makePolicy()
+    let actions = [1, 2, 2].map { next(Self.quorum(count: 1, starts: $0), in: &policy) }
+    #expect(actions == [Self.copy(2), Self.copy(3), Self.copy(2)])
   }
 
   @Test func `a suspect that comes a second later is from another crash`() {
@@ -106,7 +137,7 @@ import Testing
     #expect(next(Self.classic(), in: &policy, at: seconds) == action)
   }
 
-  // MARK: Rules 4 and 5
+  // MARK: Rules 5 and 6
 
   /// A task with a recorded start was redelivered at second 0, and an isolated run began at `runStart`.
   @Test(arguments: [(2, 5, 15), (1, 5, 15), (2, 55, 65), (1, 55, 60)] as [(Int64, Double, Double)])
@@ -121,6 +152,28 @@ import Testing
     policy.didEnd(taskNumber: 1)
     let afterRun = policy.decideHoldBack(of: task, copies: .complete, at: time(runStart))
     #expect([duringRun, afterRun] == [.holdBack(until: time(end)), .start])
+  }
+
+  @Test(arguments: [fresh(starts: 5), crashed(count: 4)])
+  func `isolates the last start of a task to its end`(history: DeliveryHistory) {
+    var policy = makePolicy(jobs: 2)
+    _ = next(Self.crashed(count: 4), in: &policy)
+    policy.didStart(taskNumber: 1, with: history, at: start)
+    let duringRun = policy.decideHoldBack(of: Self.fresh(starts: 1), copies: .complete, at: time(3600))
+    let otherTask = policy.decideHoldBack(of: Self.fresh(), copies: .complete, at: time(3600))
+    policy.didEnd(taskNumber: 1)
+    let afterRun = policy.decideHoldBack(of: Self.fresh(starts: 1), copies: .complete, at: time(3600))
+    #expect([duringRun, otherTask, afterRun] == [.holdBack(until: .never), .start, .start])
+  }
+
+  @Test(arguments: [true, false])
+  func `isolates the suspects of a full queue only after a crash`(hasCrashed: Bool) {
+    var policy = makePolicy(jobs: 2)
+    let history = Self.quorum(count: 4)
+    _ = policy.decideStart(of: history, runningCount: 0, at: start) { hasCrashed }
+    policy.didStart(taskNumber: 1, with: history, at: start)
+    let action = policy.decideHoldBack(of: history, copies: .complete, at: start)
+    #expect(action == (hasCrashed ? .holdBack(until: .never) : .start))
   }
 
   @Test func `tasks with one recorded start run side by side until one of them is redelivered`() {
@@ -160,20 +213,21 @@ import Testing
     #expect(actions == [.start, Self.copy(1)])
   }
 
-  // MARK: Rules 6 and 7
+  // MARK: Rules 7 and 8
 
   enum Holding: Sendable { case prefetched, kept, acked }
 
   @Test(
     arguments: [
       (fresh(), .prefetched, "4.0", .nack), (classic(), .prefetched, "4.0", .nack),
-      (fresh(starts: 2), .prefetched, "4.3", copy(1)), (classic(starts: 1), .kept, "3.10", copy(0)),
-      (quorum(count: 1), .prefetched, "4.2", copy(0)), (quorum(count: 1), .kept, "4.2", .nack),
-      (quorum(count: 9), .prefetched, "4.3", .nack), (quorum(count: 10), .prefetched, "4.3", copy(0)),
-      (quorum(count: 10), .kept, "4.2", copy(0)), (quorum(count: 9), .prefetched, "unknown", .nack),
+      (fresh(starts: 2), .prefetched, "4.3", copy(2)), (classic(starts: 1), .kept, "3.10", copy(1)),
+      (quorum(count: 1, starts: 3), .prefetched, "4.3", copy(3)),
+      (quorum(count: 1), .prefetched, "4.2", copy(0)), (quorum(count: 3), .kept, "4.2", .nack),
+      (quorum(count: 3), .prefetched, "4.3", .nack), (quorum(count: 4), .prefetched, "4.3", copy(0)),
+      (quorum(count: 4), .kept, "4.2", copy(0)), (quorum(count: 3), .prefetched, "unknown", .nack),
       (fresh(), .acked, "4.3", copy(0)),
     ] as [(DeliveryHistory, Holding, String, Action)])
-  func `releases a task by a nack, or by a copy with one start less`(
+  func `releases a task by a nack, or by a copy with the same starts`(
     history: DeliveryHistory, holding: Holding, version: String, action: Action
   ) {
     let decided = RedeliveryPolicy.decideRelease(
@@ -184,22 +238,10 @@ import Testing
 
   @Test(
     arguments: [
-      (fresh(), .release), (fresh(starts: 1), .release), (fresh(starts: 2), copy(2)),
-      (classic(starts: 5), .park(recordedStarts: 5)),
-    ] as [(DeliveryHistory, Action)])
-  func `an isolated task keeps its starts if the worker has no room`(history: DeliveryHistory, action: Action)
-  {
-    #expect(makePolicy().decideWithoutRoom(for: history, at: start) == action)
-  }
-
-  // MARK: Rule 8
-
-  @Test(
-    arguments: [
-      (quorum(count: 14), false, .stay), (quorum(count: 14), true, .stay),
-      (quorum(count: 15), false, copy(0)),
-      (quorum(count: 15), true, copy(1)), (quorum(count: 15, starts: 3), true, copy(3)),
-      (quorum(count: 15, starts: 5), false, .park(recordedStarts: 5)),
+      (quorum(count: 3), false, .stay), (quorum(count: 3), true, .stay),
+      (quorum(count: 4), false, copy(0)),
+      (quorum(count: 4), true, copy(1)), (quorum(count: 4, starts: 3), true, copy(3)),
+      (quorum(count: 4, starts: 5), false, .park(countedCrashes: 5)),
     ] as [(DeliveryHistory, Bool, Action)])
   func `replaces a task that stays in the worker near the delivery limit`(
     history: DeliveryHistory, isRunning: Bool, action: Action
@@ -213,10 +255,9 @@ import Testing
     let releases = [false, true].map {
       RedeliveryPolicy.decideRelease(of: history, on: nil, isKept: false, isAcked: $0, retriesByBroker: true)
     }
-    #expect(releases == [.nack, Self.copy(1)])
+    #expect(releases == [.nack, Self.copy(2)])
     #expect(policy.decideStay(of: history) == .stay)
-    #expect(policy.decideWithoutRoom(for: history, at: start) == .release)
     #expect(next(history, in: &policy) == .start)
-    #expect(next(Self.quorum(count: 1, starts: 5), in: &policy) == .park(recordedStarts: 5))
+    #expect(next(Self.quorum(count: 1, starts: 5), in: &policy) == .park(countedCrashes: 5))
   }
 }

@@ -56,6 +56,18 @@ import Testing
     #expect(request(queue.arguments, preferredType: .stream).newDeclaration(on: Self.version) == queue)
   }
 
+  @Test func `a failed queue of the type quorum refuses tasks when it is full, unless it has its own limit`()
+  {
+    func overflow(_ arguments: FieldTable, preferredType: QueueType? = nil) -> FieldValue? {
+      WorkQueueRequest(Queue(name: "q.failed", arguments: arguments), preferredType: preferredType)
+        .newDeclaration(on: Self.version).arguments["x-overflow"]
+    }
+    #expect(overflow(Self.quorum) == Self.rejects)
+    #expect(overflow([:], preferredType: .quorum) == Self.rejects)
+    #expect(overflow([:], preferredType: .classic) == nil)
+    #expect(overflow(["x-queue-type": .text("quorum"), "x-max-length": .int64(5)]) == nil)
+  }
+
   @Test(arguments: [nil, QueueType.quorum])
   func `a property that rules out the default queue also overrides the variable`(type: QueueType?) {
     let requests = [

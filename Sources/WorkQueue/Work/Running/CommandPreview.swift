@@ -50,9 +50,10 @@ package struct CommandPreview {
     for delivery in deliveries.map(\.resettingAttemptsIfParked) {
       if listing.taskCount >= minTaskCount, batch.isEmpty { break }
       listing.taskCount += 1
+      // The worker replaces a task with another queue's counts by a copy without them.
+      let attempt: Int = delivery.mayHaveForeignCounts ? delivery.attempt : policy.attempt(of: delivery)
       let task = WaitingTask(
-        delivery: delivery, queueName: queue, number: listing.taskCount, attempt: policy.attempt(of: delivery)
-      )
+        delivery: delivery, queueName: queue, number: listing.taskCount, attempt: attempt)
       if let reason = reasonToPark(task) {
         listing.steps.append(.park(delivery, reason: reason))
       } else if let size = batchSize(for: task) {
@@ -77,6 +78,9 @@ package struct CommandPreview {
   private func reasonToPark(_ task: WaitingTask) -> RunResult? {
     let history = task.delivery.history
     if history.isPoison { return .workersDied(startCount: history.recordedStarts) }
+    if task.delivery.postponementCount > 0 {
+      return .attemptsExceeded(attemptCount: task.delivery.attempt - 1)
+    }
     if policy.isExhausted(beforeAttempt: task.attempt) {
       return .attemptsExceeded(attemptCount: task.attempt - 1)
     }

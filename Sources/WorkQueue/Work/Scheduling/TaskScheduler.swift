@@ -41,7 +41,7 @@ final class TaskScheduler {
   private var lastResultTime: Instant = .past
   /// The number of attempts that have begun, which is the number of the newest task.
   private var begunCount: Int = 0
-  /// The number of these attempts that do not count for `--count`, because their tasks were requeued without a result.
+  /// The number of these attempts that do not count for `--count`, because they have had no result of their own.
   private var abortedCount: Int = 0
   /// The value of `abortedCount` when a limit began the shutdown; nil if no limit has done that.
   private var abortedCountAtLimit: Int?
@@ -140,15 +140,22 @@ final class TaskScheduler {
   private func admit(_ task: HeldTask) {
     let hasRoom = !environment.hasMultipleQueues || room(prefetchedCount: tasks.prefetchedCount - 1) > 0
     guard gates.gate(of: task.queue).admitsDeliveries else { return settler.release(task) }
-    guard hasRoom else {
-      let action = policy.decideWithoutRoom(for: task.history, at: environment.timer.currentTime())
-      return settler.carryOut(action, for: task)
-    }
+    guard task.delivery.postponementCount == 0 else { return resumeParking(of: task) }
+    guard hasRoom else { return settler.release(task) }
     var mustWait: Bool {
       tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.isOutputStalled == true
     }
     let action = policy.decideStay(of: task.history)
     if action != .stay, mustWait { settler.carryOut(action, for: task) }
+  }
+
+  /// Parks a task whose parking was postponed; it needs no job, and counts neither for `--count` nor for `--rate`.
+  private func resumeParking(of task: HeldTask) {
+    begunCount += 1
+    abortedCount += 1
+    let lastAttempt: Int = task.delivery.attempt - 1
+    task.beginAttempt(number: begunCount, attempt: lastAttempt, at: environment.timer.currentTime())
+    settler.resumeParking(of: task)
   }
 
   /// Handles the redelivery of a task that this worker still holds from a session that has ended.

@@ -6,14 +6,18 @@ internal import SystemSupport
 /// 1. It has a connection of its own. During a memory or disk alarm, RabbitMQ stops reading from connections that
 ///    publish, and the acks on the consumer's connection must still get through (`BrokerFaultTests`).
 /// 2. A publish that fails for now is retried with back-off, and holds up no publish to another queue.
-/// 3. It does not change tasks. The settler gets an event for each publish that has ended, and follows the task's plan.
+/// 3. A full failed queue would leave more and more tasks unacked. So a copy that it refuses goes to a retry queue instead,
+///    and returns to its back-off only if that fails, too (`FullFailedQueueTests`).
+/// 4. It does not change tasks. The settler gets an event for each publish that has ended, and follows the task's plan.
 final class CopyPublisher {
   enum Event {
     case confirmed(TaskPublish)
     /// The publish will not be tried again.
     case failed(TaskPublish, Failure)
-    /// The broker has refused a publish, and may accept this version, which lacks the optional headers.
-    case shrunk(TaskPublish)
+    /// The broker has refused a publish, and may accept this one instead, which is smaller or has another queue.
+    case substituted(TaskPublish)
+    /// The task must wait for this earlier publish again, because the substitute for it has failed.
+    case resumed(TaskPublish)
     /// The publish has failed for now, and is not retried because its task is orphaned, and another worker may have it.
     case orphaned(TaskPublish)
     /// A bounded run has met an error that only a person can correct, and publishes nothing more.
@@ -169,11 +173,16 @@ final class CopyPublisher {
       recordConfirm(of: publish)
       return emit(.confirmed(publish))
     }
+    if let parking = publish.refusedParking {
+      guard publish.isAwaited else { return }
+      emit(.resumed(parking.publish))
+      return retry(parking.publish, after: parking.error, emit: emit)
+    }
     switch error.kind {
     // The broker or the protocol refuses the message itself, so sending the same message again would not help.
     case .invalidMessage, .tooLarge:
       if publish.retriesUntilShutdown, publish.isAwaited, let smaller = publish.withoutOptionalHeaders {
-        return emit(.shrunk(smaller))
+        return emit(.substituted(smaller))
       }
       emit(.failed(publish, Failure(branch: .refused, reason: error.detail)))
     // The reply queue is gone, and with it the caller.
@@ -182,8 +191,21 @@ final class CopyPublisher {
     case _ where !publish.retriesUntilShutdown:
       let isUnroutable = error.kind == .unroutable
       emit(.failed(publish, Failure(branch: .refused, reason: error.detail, isUnroutable: isUnroutable)))
+    case .unavailable where error.isFromPublish && publish.destination == .failedQueue:
+      handleNack(error, ofParking: publish, emit: emit)
     default:
       retry(publish, after: error, emit: emit)
+    }
+  }
+
+  private func handleNack(_ error: AMQPError, ofParking publish: TaskPublish, emit: (Event) -> Void) {
+    guard publish.isAwaited else { return }
+    if publish.task.lacksDelivery { return emit(.orphaned(publish)) }
+    if publish.destinationState.isBackingOff {
+      emit(.substituted(publish.postponed(after: error, by: environment.options.retryPolicy)))
+    } else {
+      // A queue that is only electing its leader nacks, too, so the first nack gets one more try.
+      _ = outbox.scheduleRetry(of: publish, after: error)
     }
   }
 

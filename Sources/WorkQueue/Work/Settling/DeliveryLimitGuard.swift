@@ -2,7 +2,10 @@
 ///
 /// RabbitMQ 4.0 to 4.2 drop a task after 20 requeues of any kind, and only a copy resets that count. Under cron, each worker
 /// would give up on the copy and use up one requeue, so the worker stays until the alarm ends (`BlockedCopyTests`).
-struct DeliveryLimitGuard {
+package struct DeliveryLimitGuard {
+  /// The delivery count from which a task is close to the default limit.
+  package static let criticalDeliveryCount: Int = 15
+
   let tasks: TaskTable
   let shutdown: Shutdown
   let gates: Gates
@@ -29,7 +32,9 @@ struct DeliveryLimitGuard {
 
   /// Returns whether a few more nacks would make a quorum queue with the default limit drop a task.
   func isEndangeredByNack(_ task: HeldTask) -> Bool {
-    guard task.history.isNearDeliveryLimit, task.ackState == .unacked else { return false }
+    guard task.history.deliveryCount >= Self.criticalDeliveryCount, task.ackState == .unacked else {
+      return false
+    }
     return sourceBroker.version?.limitsNacksByDefault == true
   }
 

@@ -16,7 +16,7 @@ extension HeldTask {
       completions = [completionOfFailure(taskNumber: number, status: .parked)]
     case .dropped:
       completions = [completionOfFailure(taskNumber: number, status: .dropped)]
-    case .retried, .requeued, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted:
+    case .retried, .requeued, .postponed, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted:
       return nil
     }
     return (completions, queue)

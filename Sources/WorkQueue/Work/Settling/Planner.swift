@@ -41,13 +41,23 @@ struct Planner {
 
   /// Returns the plan for a task that `RedeliveryPolicy` has decided to start, to replace or to park.
   func planRun(of task: HeldTask, after action: RedeliveryPolicy.Action) -> Plan {
-    if case .park(let starts) = action { return .endWithoutRun(.workersDied(startCount: starts)) }
-    let attempt = policy.attempt(of: task.delivery)
-    let run: Plan =
-      policy.isExhausted(beforeAttempt: attempt)
-      ? .endWithoutRun(.attemptsExceeded(attemptCount: attempt - 1)) : .start
+    if case .park(let countedCrashes) = action {
+      return .endWithoutRun(.workersDied(startCount: countedCrashes))
+    }
+    if policy.retriesByBroker, task.delivery.mayHaveForeignCounts {
+      // Without the copy, the broker continues the other queue's count, and one reject could exceed the delivery limit.
+      let runAsItIs: Plan = planAttempt(task.delivery.attempt + task.history.deliveryCount)
+      return Self.replace(
+        recording: task.history.recordedStarts, countingAs: .uncounted, otherwise: runAsItIs)
+    }
+    let run: Plan = planAttempt(policy.attempt(of: task.delivery))
     if case .replace(let starts) = action {
       return Self.replace(recording: starts, countingAs: .uncounted, otherwise: run)
+    }
+    if case .replaceOrPark(let starts, let countedCrashes) = action {
+      return .publish(
+        .replacement(recordedStarts: starts), then: .settle(.ack, as: .uncounted),
+        refused: .endWithoutRun(.workersDied(startCount: countedCrashes)), late: run)
     }
 
     let isRetriedCall =
@@ -55,6 +65,11 @@ struct Planner {
     guard isRetriedCall else { return run }
     // The caller may have gone while the task waited for its retry.
     return .publish(.replyQueueCheck, then: run, refused: .endWithoutRun(.callerGone), late: run)
+  }
+
+  private func planAttempt(_ attempt: Int) -> Plan {
+    guard policy.isExhausted(beforeAttempt: attempt) else { return .start }
+    return .endWithoutRun(.attemptsExceeded(attemptCount: attempt - 1))
   }
 
   /// Returns the plan that puts a task back into its queue because it was not run, or was interrupted.
@@ -111,7 +126,7 @@ struct Planner {
       switch result.decision {
       case .ack: .settle(.ack, as: .done)
       case .drop: .settle(.reject, as: .dropped)
-      case .park: Self.republish(to: .failedQueue, countingAs: .parked)
+      case .park: Self.parking
       case .retry where policy.isRetriedByBroker(task.history): .settle(.rejectRequeue, as: .retried)
       case .retry(let delay): Self.republish(to: .retryQueue(delay: delay), countingAs: .retried)
       case .requeue: planRequeue(of: task)
@@ -121,7 +136,7 @@ struct Planner {
     for destination in outputRouting.destinations(for: result).reversed() {
       // A task whose output is refused is not done, so it is parked.
       let isDone = result.decision == .ack
-      let refused = isDone ? Self.republish(to: .failedQueue, countingAs: .parked) : plan
+      let refused = isDone ? Self.parking : plan
       plan = .publish(destination, then: plan, refused: refused, late: nil)
     }
     return plan
@@ -147,6 +162,9 @@ struct Planner {
   }
 
   // MARK: Building blocks
+
+  /// The plan that parks a task; if the failed queue is full, `CopyPublisher` postpones that by a copy in a retry queue.
+  static var parking: Plan { republish(to: .failedQueue, countingAs: .parked) }
 
   /// Returns a plan that publishes a copy to the tail of the task's own queue, and then acks the original.
   private static func replace(recording starts: Int, countingAs counter: TaskCounts.Counter, otherwise: Plan)

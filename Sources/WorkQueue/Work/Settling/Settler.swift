@@ -27,7 +27,9 @@ final class Settler {
   let completions: CompletionOutbox
   /// The retries that this worker has scheduled, and that have not come back to it.
   private(set) var retryCalendar: RetryCalendar = RetryCalendar()
-  private(set) var brokerRetries: BrokerRetries = BrokerRetries()
+  /// The tasks whose parking this worker has postponed, and that have not come back to it; no drain waits for them.
+  private var parkingCalendar: RetryCalendar = RetryCalendar()
+  private(set) var brokerRetries: BrokerRetries
   private var recentRequeues: RecentRequeues = RecentRequeues()
   private let retainer: ResultRetainer
   private var parkingReporter: ParkingReporter
@@ -45,6 +47,7 @@ final class Settler {
     self.shutdown = shutdown
     self.gates = gates
     self.sourceBroker = sourceBroker
+    brokerRetries = BrokerRetries(countsTasks: environment.options.limits.drains)
     parkingReporter = ParkingReporter(environment: environment)
     planner = Planner(
       policy: environment.options.retryPolicy, outputRouting: environment.options.outputRouting)
@@ -73,6 +76,7 @@ final class Settler {
     let leavesDueRetries = shutdown.isUnderway && limits.isBounded && !limits.stopsWhenIdle
     let cutoff = leavesDueRetries ? .past : shutdown.startTime ?? environment.timer.currentTime()
     counts.scheduledRetryCount = retryCalendar.scheduledCount(after: cutoff)
+    counts.awaitingParkingCount = parkingCalendar.scheduledCount(after: .past)
     counts[.unpublishable] += tasks.unpublishableCount
     return counts
   }
@@ -105,16 +109,28 @@ final class Settler {
   func carryOut(_ action: RedeliveryPolicy.Action, for task: HeldTask) {
     switch action {
     case .stay: break
-    case .release: release(task)
     case .replace, .park: follow(planRun(of: task, after: action), for: task)
-    case .start, .holdBack, .nack: assertionFailure("\(action) is not decided at a task's arrival")
+    case .start, .holdBack, .nack, .replaceOrPark:
+      assertionFailure("\(action) is not decided at a task's arrival")
     }
   }
 
   /// Records that an attempt begins, so that the task no longer counts as a scheduled retry.
   func recordAttempt(of task: HeldTask) {
     retryCalendar.remove(task.message, of: task.queue.name)
-    brokerRetries.remove(task)
+    let isFirstUndelayedRetry: Bool = brokerRetries.recordReturn(of: task)
+    if isFirstUndelayedRetry { environment.report(.retriesNotDelayed(queue: task.queue.name)) }
+  }
+
+  /// Parks a task that has failed earlier, and has waited in a retry queue for room in its failed queue.
+  func resumeParking(of task: HeldTask) {
+    parkingCalendar.remove(task.message, of: task.queue.name)
+    // This result leaves the headers of the task's last failure as they are.
+    let result = AttemptResult(of: task, runResult: .attemptsExceeded(attemptCount: task.attempt))
+    result.reportedReason = LastFailure(headers: task.message.properties.headers).reason
+    result.decide(.park, isProbe: false)
+    task.result = result
+    follow(Planner.parking, for: task)
   }
 
   /// Lets a drain count its retries that the broker may hold after an outage as still to come; see `HiddenRetries`.
@@ -199,12 +215,14 @@ final class Settler {
       let messageID = ackState == .orphaned || task.mayRunElsewhere ? nil : task.messageID
       recentRequeues.record(messageID: messageID, at: environment.timer.currentTime())
     }
-    if counter == .retried, disposition == .rejectRequeue, environment.options.limits.drains {
-      brokerRetries.add(task)
+    if counter == .retried, disposition == .rejectRequeue {
+      brokerRetries.add(task, at: environment.timer.currentTime())
     }
     if disposition == .nackRequeue, task.wasReplacementRefused, limitGuard.isEndangeredByNack(task) {
       environment.report(.requeuedNearDeliveryLimit(queue: task.queue.name))
     }
+    // The next isolated task may crash this worker, and a lost ack would let that crash count against this task.
+    if disposition == .ack, task.history.mustNotBeRequeued { task.queue.pendingAcks.needsBarrier = true }
     if ackState == .orphaned { task.claim?.recordSettlement(as: disposition) }
     tasks.settle(task, as: disposition, isResult: counter == .done)
   }
@@ -389,6 +407,10 @@ final class Settler {
     if hadFailed { return releaseUnpublished() }
     let givesUp = loginMonitor.stopWorkerIfRefused()
     if givesUp { releaseUnpublished() }
+    // A suspect whose copy was refused keeps its place, because the first task of a crash gets the blame.
+    if publishesBeforeRun.contains(where: { $0.task.wasReplacementRefused && $0.task.state == .prefetched }) {
+      tasks.restoreStartOrder()
+    }
     publishesBeforeRun.removeAll { !$0.isAwaited }
     for publish in publishesBeforeRun where environment.timer.isDueOrSchedule(publish.confirmDeadline) {
       if limitGuard.requiresReplacement(of: publish.task) { continue }
@@ -410,8 +432,10 @@ final class Settler {
       handleConfirm(of: publish)
     case .failed(let publish, let failure):
       handleFailure(failure, of: publish)
-    case .shrunk(let publish):
+    case .substituted(let publish):
       begin(publish)
+    case .resumed(let publish):
+      tasks.move(publish.task, to: .publishing, with: publish)
     case .orphaned(let publish):
       suspend(publish)
     case .fatal(let error):
@@ -433,7 +457,7 @@ final class Settler {
 
   private func handleConfirm(of publish: TaskPublish) {
     let task = publish.task
-    if let delay = publish.destination.retryDelay {
+    if case .retryQueue(let delay) = publish.destination {
       retryCalendar.add(
         publish.message, of: task.queue.name, after: delay, from: environment.timer.currentTime())
     }
@@ -447,6 +471,12 @@ final class Settler {
     if case .replacement(let starts) = publish.destination {
       environment.report(.replaced(task, recordedStarts: starts))
       task.queue.pendingAcks.needsBarrier = true
+    }
+    if case .postponedParking(let delay) = publish.destination {
+      parkingCalendar.add(
+        publish.message, of: task.queue.name, after: delay, from: environment.timer.currentTime())
+      environment.report(.parkingPostponed(task, delay: delay))
+      return follow(.settle(.ack, as: .postponed), for: task)
     }
     if publish.destination == .nextQueue { task.result?.batchOutput?.isPublished = true }
     if publish.destination == .failedQueue { parkingReporter.recordConfirm(of: task) }
@@ -469,7 +499,7 @@ final class Settler {
       for result in waitingTasks.compactMap(\.result) where result.decision == .ack {
         result.parkForRefusedOutput(reason: reason)
       }
-    case .retryQueue, .failedQueue:
+    case .retryQueue, .failedQueue, .postponedParking:
       environment.report(.unpublishable(task, reason: reason))
     case .workQueue, .replacement:
       if failure.branch == .refused { task.wasReplacementRefused = true }

@@ -61,6 +61,47 @@ import Testing
     #expect(result.outputLines == ["1"])
   }
 
+  @Test(
+    .everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"),
+    arguments: [0, 2, 20])
+  func `a task that another queue has dead-lettered gets all its attempts`(deliveryLimit: Int) throws {
+    let queue = try queue()
+    let first = freshQueue()
+    try Program.workq("declare", first, "--delivery-limit", "\(deliveryLimit)", "--dead-letter=\(queue)")
+      .succeed()
+    try publish(["task"], to: first)
+    try waitUntil("the task is dead-lettered") {
+      try Peer.borrow(1, from: first, for: 0)
+      return try waiting(in: queue) == 1
+    }
+    let options = ["--retry-by", "broker", "--max-attempts", "3", "--count", "3"]
+    let script = "echo $WORKQ_ATTEMPT $WORKQ_HEADER_X_FIRST_DEATH_REASON; exit 1"
+    let result = try worker(queue, options, script: script).run()
+    #expect(result.outputLines == (1...3).map { "\($0) delivery_limit" })
+    #expect(!result.error.contains("without a delay"), "\(result.error)")
+    try expectWaiting(in: "\(queue).failed", equals: 1)
+  }
+
+  @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
+  func `the worker says once that retries come back without a delay`() throws {
+    let queue = freshQueue()
+    try publish(["a", "b", "c"], to: queue)
+    let result = try worker(queue, ["--retry-by", "broker", "--drain"], script: "exit 1").run()
+    #expect(result.error.ranges(of: "returns failed tasks without a delay").count == 1, "\(result.error)")
+  }
+
+  @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
+  func `a later drain does not succeed while a task waits for room in the failed queue`() throws {
+    let queue = try queue()
+    try Peer.declare("\(queue).failed", #"{"x-max-length":0,"x-overflow":"reject-publish"}"#)
+    try publish(["task"], to: queue)
+    let drain = worker(queue, ["--retry-by", "broker", "--drain"], script: "exit 65")
+    try expect(drain.run().status, equals: 1)
+    let later = try drain.run()
+    #expect([1, 75].contains(later.status))
+    #expect(!later.error.contains("--wait-for-retries"), "\(later.error)")
+  }
+
   @Test(.everyVersion, .enabled(if: try canDelay(), "RabbitMQ 4.3 came with delayed retries"))
   func `publish --wait does not take a task for lost whose retry the broker delays`() throws {
     let queue = freshQueue()

@@ -93,9 +93,11 @@ import Testing
     #expect(parked.headers["x-workq-exit-status"] == nil)
   }
 
-  @Test func `keeps the task and backs off when the failed queue is full`() throws {
+  @Test func `keeps the task and backs off when the failed queue is full and has no retry queue`() throws {
     let queue = freshQueue()
     try Peer.declare("\(queue).failed", #"{"x-max-length":0,"x-overflow":"reject-publish"}"#)
+    // This plain queue has the name of the retry queue in which the tasks would wait for room.
+    try Peer.declare(retryQueue(of: queue, after: .seconds(10)), "{}")
     try publish(["bad", "bad", "bad", "good"], to: queue)
     let script = "read t; [ $t != bad ] && echo $t"
     let worker = try worker(queue, ["--on-failure", "park"], script: script).start()
@@ -114,11 +116,12 @@ import Testing
   @Test func `a task whose copy waits delays no copies for other queues`() throws {
     let queue = freshQueue()
     try Peer.declare("\(queue).failed", #"{"x-max-length":0,"x-overflow":"reject-publish"}"#)
+    // This plain queue has the name of the retry queue in which the tasks would wait for room.
+    try Peer.declare(retryQueue(of: queue, after: .seconds(10)), "{}")
     try publish(["park", "retry"], to: queue)
-    let worker = try worker(
-      queue, ["--retry-delay", "1h"], script: "read t; [ $t = retry ] || exit 65; exit 1"
-    )
-    .start()
+    let script = "read t; [ $t = retry ] || exit 65; echo 1 retry-in=1h >&3"
+    let worker = try worker(queue, script: script).start()
+    try worker.waitForError("cannot retry or park 1 task")
     try waitUntil("the other task waits for its retry") {
       (try? waiting(in: retryQueue(of: queue, after: .seconds(3600)))) == 1
     }

@@ -1,0 +1,124 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// Workers whose failed queue has a length limit, from a policy that workq cannot see.
+@Suite(.live) final class FullFailedQueueTests {
+  private static let types = ["classic", "quorum"]
+  private static let warning = "'q.failed' is full or unavailable, so failed tasks wait in retry queues"
+  private let host: OwnVirtualHost
+
+  init() throws { host = try OwnVirtualHost() }
+
+  private func limit(_ pattern: String, to length: Int, overflow: String? = nil) throws {
+    let overflowKey = overflow.map { #", "overflow": "\#($0)""# } ?? ""
+    try Broker.shared.setPolicy(
+      "limit", #"{"max-length": \#(length)\#(overflowKey)}"#, for: pattern, priority: 0, in: host.name)
+  }
+
+  /// Returns a drain that prints each task that it runs, and parks all but "good".
+  private func drain(_ options: String...) -> Program {
+    worker("q", ["--drain", "--quiet"] + options, script: "read t; echo $t; [ $t = good ] || exit 65")
+      .at(host.broker)
+  }
+
+  private func count(in queue: String) throws -> Int {
+    try host.workq("peek", queue, "--count", "all", "--json").succeed().outputLines.count
+  }
+
+  /// Runs 20 bad tasks and a good one, of which the failed queue takes about five.
+  private func overfill(type: String = "quorum") throws -> Program.Result {
+    try limit(#"^q\\.failed$"#, to: 5)
+    try host.sh("workq declare q --type \(type); { seq 20; echo good; } | workq publish --lines -q q")
+    return try drain("--wait-for-retries").run()
+  }
+
+  @Test(.everyVersion, arguments: types)
+  func `a full failed queue drops no task, holds up no task, and fails the drain`(type: String) throws {
+    let result = try overfill(type: type)
+    #expect(result.status == 1)
+    #expect(result.outputLines == (1...20).map(String.init) + ["good"])
+    #expect(result.error.ranges(of: Self.warning).count == 1, "\(result.error)")
+    let parkedCount = try count(in: "q.failed")
+    #expect(result.error.containsWhole("\(20 - parkedCount) waiting to be parked"), "\(result.error)")
+    try expect(count(in: "q.retry.10000ms"), equals: 20 - parkedCount)
+    let next = try drain().run()
+    #expect([1, 75].contains(next.status), "\(next.error)")
+    #expect(next.output == "")
+  }
+
+  @Test(.everyVersion, arguments: types)
+  func `a task is parked without another run when there is room, and keeps its failure`(type: String) throws {
+    _ = try overfill(type: type)
+    try limit(#"^q\\.failed$"#, to: 100)
+    try host.workq("retry", "q", "--now").succeed()
+    let result = try drain("--rate", "1/h").run()
+    #expect(result.status == 1)
+    #expect(result.output == "")
+    for _ in 1...20 {
+      let parked = try #require(try SeenMessage.take(from: "q.failed", at: host.broker))
+      #expect(parked.headers["x-workq-exit-status"] as? Int == 65)
+      #expect(parked.headers["x-workq-attempts"] as? Int == 1)
+      #expect(parked.headers["x-workq-parking-postponed"] == nil)
+    }
+    try drain().succeed()
+  }
+
+  @Test func `a task waits twice as long each time, and a later drain does not wait without end`() throws {
+    _ = try overfill()
+    let waitingCount = try count(in: "q.retry.10000ms")
+    let result = try drain("--wait-for-retries").run()
+    #expect(result.status == 1)
+    #expect(result.output == "")
+    #expect(result.error.contains(Self.warning), "\(result.error)")
+    try expect(count(in: "q.retry.20000ms"), equals: waitingCount)
+  }
+
+  @Test(.everyVersion) func `a policy with drop-head lets old failures fall out`() throws {
+    try limit(#"^q\\.failed$"#, to: 2, overflow: "drop-head")
+    try host.sh("seq 5 | workq publish --lines -q q")
+    let result = try drain().run()
+    #expect(result.error.containsWhole("5 parked"), "\(result.error)")
+    try expect(count(in: "q.failed"), equals: 2)
+  }
+
+  @Test func `a task stays in its work queue if the user may not create a retry queue`() throws {
+    try Peer.declare("q.failed", #"{"x-max-length":0,"x-overflow":"reject-publish"}"#, at: host.broker)
+    try publish(["bad"], to: "q", at: host.broker)
+    try host.withUser(configure: #"^q(\\.failed)?$"#, write: ".*", read: ".*") { user in
+      let worker = try worker("q", ["--count", "1"], script: "exit 65").at(user).start()
+      try worker.waitForError("could not publish the copy of task 1 to 'q.failed'")
+      try Peer.delete("q.failed", at: host.broker)
+      let result = try worker.end()
+      #expect(result.error.containsWhole("1 parked"), "\(result.error)")
+    }
+  }
+
+  @Test(.everyVersion) func `the queue of --dead-letter refuses tasks, too`() throws {
+    try host.workq("declare", "q", "--type", "quorum", "--dead-letter=dead").succeed()
+    let limit = try Broker.shared.version >= RabbitMQVersion(4, 0) ? #""x-delivery-limit":-1,"# : ""
+    try Peer.declare(
+      "dead", #"{"x-queue-type":"quorum",\#(limit)"x-overflow":"reject-publish"}"#, at: host.broker)
+  }
+
+  @Test(.everyVersion, arguments: ["q.failed", "lost"])
+  func `declare accepts a failed queue with and without reject-publish`(name: String) throws {
+    let hasLimit = try Broker.shared.version >= RabbitMQVersion(4, 0)
+    let declare = "workq declare \(name) --type quorum\(hasLimit ? " --arg x-delivery-limit:=-1" : "")"
+    try host.sh(
+      "workq publish -q q a; workq work q --drain --failed-queue \(name) -- sh -c 'exit 65' || \(declare)")
+    try Peer.delete(name, at: host.broker)
+    let limit = hasLimit ? #","x-delivery-limit":-1"# : ""
+    try Peer.declare(name, #"{"x-queue-type":"quorum"\#(limit)}"#, at: host.broker)
+    try host.sh(declare)
+  }
+
+  @Test(.everyVersion) func `declare --recreate leaves the failed queue of an earlier release as it is`()
+    throws
+  {
+    let limit = try Broker.shared.version >= RabbitMQVersion(4, 0) ? #","x-delivery-limit":-1"# : ""
+    try Peer.declare("q.failed", #"{"x-queue-type":"quorum"\#(limit)}"#, at: host.broker)
+    let result = try host.sh("workq declare q.failed --type quorum --recreate --force")
+    #expect(result.output.contains("unchanged"), "\(result.output)")
+  }
+}
