@@ -285,6 +285,11 @@ final class Player {
     case .limitMessageSize(let bytes, let duration):
       broker.maxMessageSize = bytes
       world.schedule(after: duration) { [broker] in broker.maxMessageSize = nil }
+    case .limitDeliveries(let name, let limit): broker.deliveryLimits[name] = limit
+    case .limitLength(let name, let limit, let duration):
+      broker.lengthLimits[name] = limit
+      broker.queues[name]?.dropOverflow()
+      world.schedule(after: duration) { [broker] in broker.lengthLimits[name] = nil }
     case .deleteQueue(let name): if let queue = broker.queues[name] { broker.delete(queue) }
     case .moveQueue(let name): broker.queues[name]?.cancelConsumers()
     case .stopQueue(let name, let time):

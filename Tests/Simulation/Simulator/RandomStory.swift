@@ -59,6 +59,7 @@ struct RandomStory {
       generator.addWorker()
     }
     generator.addFaults(hittingAllPrograms: isScenario)
+    generator.addPolicies(limitingLengths: !isScenario)
     generator.story.events = generator.story.events.enumerated()
       .sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }.map(\.element)
     return generator.story
@@ -131,10 +132,13 @@ struct RandomStory {
       first += count
     }
     guard total > 0 else { return }
-    guard random.roll(0.05) else { return }
+    if random.roll(0.05) { addPoisonMessage(id: total) }
+  }
+
+  mutating func addPoisonMessage(id: Int) {
     var poison = TaskBehaviour()
     poison.killsWorker = true
-    add(nextEventTime(), .tasks(.init(first: total, last: total, behaviour: poison), queue: queues[0]))
+    add(nextEventTime(), .tasks(.init(first: id, last: id, behaviour: poison), queue: queues[0]))
   }
 
   private mutating func addWorker() {

@@ -108,6 +108,9 @@ extension Story.Action {
     case .restart(let time): "restart for \(time.text)"
     case .alarm(let time): "alarm for \(time.text)"
     case .limitMessageSize(let bytes, let duration): "limit messages to \(bytes) bytes for \(duration.text)"
+    case .limitDeliveries(let queue, let limit): "policy for \(queue): delivery-limit \(limit)"
+    case .limitLength(let queue, let limit, let duration):
+      "policy for \(queue): max-length \(limit) for \(duration.text)"
     case .deleteQueue(let queue): "delete \(queue)"
     case .moveQueue(let queue): "move \(queue)"
     case .stopQueue(let queue, let time): "stop \(queue) for \(time.text)"
@@ -169,6 +172,12 @@ extension Story.Action {
     } else if let match = text.wholeMatch(of: #/limit messages to (\d+) bytes for (\S+)/#) {
       guard let bytes = Int(match.1), let duration = Time(match.2) else { return nil }
       self = .limitMessageSize(bytes: bytes, duration: duration)
+    } else if let match = text.wholeMatch(of: #/policy for (\S+): delivery-limit (\d+)/#) {
+      guard let limit = Int(match.2) else { return nil }
+      self = .limitDeliveries(String(match.1), limit: limit)
+    } else if let match = text.wholeMatch(of: #/policy for (\S+): max-length (\d+) for (\S+)/#) {
+      guard let limit = Int(match.2), let duration = Time(match.3) else { return nil }
+      self = .limitLength(String(match.1), limit: limit, duration: duration)
     } else if let match = text.wholeMatch(of: #/signal (\w+) to (\S+)/#) {
       guard let number = Self.signals.first(where: { $0.0 == match.1 })?.1 else { return nil }
       self = .signal(number, program: String(match.2))

@@ -16,6 +16,8 @@ struct Story: Equatable {
   enum Action: Equatable {
     /// Creates a queue unless it exists; the type is "classic", "quorum", or "default" for the queue that `workq` creates.
     case queue(String, type: String)
+    /// Gives the queue of this name a policy with `delivery-limit`, which also applies if the queue is created later.
+    case limitDeliveries(String, limit: Int)
     /// Starts `workq` under a name, with the tasks of `input` on its stdin; a service is restarted after SIGKILL.
     case run(String, isService: Bool, arguments: [String], input: Tasks?)
     /// Lets another client publish tasks.
@@ -50,6 +52,8 @@ struct Story: Equatable {
     case alarm(Time)
     /// Lowers the broker's `max_message_size` for a while; larger messages that are in a queue are still delivered.
     case limitMessageSize(bytes: Int, duration: Time)
+    /// Gives the queue of this name a policy with `max-length` for a while; the tasks of `tasks` events are not refused.
+    case limitLength(String, limit: Int, duration: Time)
     case deleteQueue(String)
     /// Moves a queue's leader, which cancels the queue's consumers.
     case moveQueue(String)
@@ -74,7 +78,7 @@ struct Story: Equatable {
     var isFault: Bool {
       switch self {
       case .queue, .run, .tasks, .signal, .areDone, .haveStarted, .hasMessages, .hasSaid, .holdsUnpublishable,
-        .hasExited, .read:
+        .hasExited, .read, .limitDeliveries:
         false
       default: true
       }
@@ -86,7 +90,8 @@ struct Story: Equatable {
     var duration: Time {
       switch self {
       case .cutConnections(_, let time), .silence(_, let time), .restart(let time), .alarm(let time),
-        .limitMessageSize(_, let time), .stopQueue(_, let time), .muteQueue(_, let time),
+        .limitMessageSize(_, let time), .limitLength(_, _, let time), .stopQueue(_, let time),
+        .muteQueue(_, let time),
         .breakQueue(_, let time), .borrow(_, _, let time), .read(_, _, let time):
         time
       default: .zero
@@ -122,7 +127,7 @@ struct Story: Equatable {
   var disruptsQueue: Bool {
     events.contains { event in
       switch event.action {
-      case .stopQueue, .muteQueue, .breakQueue: true
+      case .stopQueue, .muteQueue, .breakQueue, .limitLength: true
       default: false
       }
     }

@@ -52,6 +52,10 @@ final class Broker {
   private(set) var hasAlarm = false
   /// The setting `max_message_size`, which limits the bytes of a published body; nil if the story has not lowered it.
   var maxMessageSize: Int?
+  /// The `max-length` of the policies, by the name of the queue to which each applies.
+  var lengthLimits: [String: Int] = [:]
+  /// The `delivery-limit` of the policies, by the name of the queue to which each applies.
+  var deliveryLimits: [String: Int] = [:]
   /// The longest time that a queue of `publish --wait` has needed to store a message.
   var maxCompletionStoreTime = Time.zero
   /// Called before a client's ack, nack or reject takes effect.
@@ -185,8 +189,6 @@ final class Broker {
   }
 
   /// Returns the arguments of a queue that a story creates.
-  ///
-  /// The model has no length limits, so `x-overflow` matters only when a declaration is compared with the queue.
   func arguments(ofType type: String) -> [String: String] {
     guard type == "default" else { return ["x-queue-type": type] }
     guard version >= Version(3, 13) else {
@@ -265,6 +267,7 @@ final class Broker {
   func recover() {
     downUntil = .zero
     maxMessageSize = nil
+    lengthLimits = [:]
     if hasAlarm { setAlarm(false) }
     for queue in queuesInOrder where !queue.hasLeader {
       queue.leaderlessUntil = world.now

@@ -108,6 +108,11 @@ extension BrokerChannel {
       route(message, toLeaderless: firstTarget, tag: tag, confirmDelay: confirmDelay)
       return
     }
+    guard !firstTarget.refusesMessages else {
+      world.log("\(key) is full, and refuses task \(message)")
+      confirm(tag, isAck: false, after: confirmDelay)
+      return
+    }
     world.log("\(self) publishes task \(message) to \(key)")
     let isLate = connection.takeLateMessage()
     if isLate || !connection.isOpenAtClient { message.task?.recordLateArrival() }

@@ -78,12 +78,26 @@ final class BrokerQueue {
   /// The story `delivery-limit` compares the limits with RabbitMQ.
   private var deliveryLimit: Int? {
     guard isQuorum else { return nil }
+    guard let policyLimit = broker.deliveryLimits[name] else { return declaredDeliveryLimit }
+    return arguments["x-delivery-limit"] == nil
+      ? policyLimit : min(policyLimit, declaredDeliveryLimit ?? .max)
+  }
+
+  private var declaredDeliveryLimit: Int? {
     let isBeforeVersion4 = broker.version < Broker.Version(4, 0)
     guard let limit = arguments["x-delivery-limit"].flatMap({ Int($0) }) else {
       return isBeforeVersion4 ? nil : Self.defaultDeliveryLimit
     }
     // Before RabbitMQ 4.0, -1 is a limit like any other number.
     return limit < 0 && !isBeforeVersion4 ? nil : limit
+  }
+
+  /// Whether a policy's `max-length` makes the queue refuse messages; a quorum queue first exceeds that limit by one.
+  var refusesMessages: Bool {
+    guard let limit = broker.lengthLimits[name], arguments["x-overflow"] == "reject-publish" else {
+      return false
+    }
+    return isQuorum ? ready.count > limit : ready.count >= limit
   }
 
   /// Whether the queue has no ready task, and no delayed or unacked message.
@@ -145,6 +159,17 @@ final class BrokerQueue {
     }
     ready.append(message)
     deliver()
+    dropOverflow()
+  }
+
+  /// Drops the oldest messages beyond a policy's `max-length`, unless the queue refuses new messages instead.
+  func dropOverflow() {
+    guard let limit = broker.lengthLimits[name], arguments["x-overflow"] != "reject-publish" else { return }
+    while ready.count > limit {
+      let message = takeFirst()
+      broker.world.log("task \(message) falls out of \(name)")
+      message.task?.recordRemoval(.lostByBroker)
+    }
   }
 
   /// Removes the expired messages at the front of the queue; a delay queue dead-letters them to its work queue.
@@ -164,7 +189,7 @@ final class BrokerQueue {
         }
         continue
       }
-      guard let target = broker.queues[key], target.hasLeader else {
+      guard let target = broker.queues[key], target.hasLeader, !target.refusesMessages else {
         // A quorum queue dead-letters at least once, so it keeps the message until the target can accept it.
         guard isQuorum else {
           takeFirst()

@@ -211,7 +211,7 @@ final class Checks {
     // A worker that stops while it cannot republish its tasks loses them.
     let mayBlockPublishes = player.story.events.contains { event in
       switch event.action {
-      case .silence, .restart, .alarm, .stopQueue: true
+      case .silence, .restart, .alarm, .stopQueue, .limitLength: true
       default: false
       }
     }
