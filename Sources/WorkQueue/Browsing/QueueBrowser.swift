@@ -371,13 +371,18 @@ package final class QueueBrowser {
     summary.unconfirmedCount += 1
     var copy: Message =
       if case .move(_, let keepsAttempts, _) = options.purpose {
-        message.copyForMove(keepingAttempts: keepsAttempts)
+        message.copyForMove(keepingAttempts: keepsAttempts && !isRetryOfPostponedTask(task))
       } else {
         task.copyForTransfer(from: options.source)
       }
     copy.removeDeliveryTime(ifObeyedBy: version)
     outbox.add(BrowserPublish(.move, original: task, message: copy, to: target))
     try outbox.flush()
+  }
+
+  /// Returns whether a task that waits to be parked is moved back to run, so that it must start afresh like a parked task.
+  private func isRetryOfPostponedTask(_ task: Delivery) -> Bool {
+    task.postponementCount > 0 && DelayQueue(name: options.source)?.workQueue == options.target
   }
 
   /// Leaves a task in the source, either to be requeued at the end or to be replaced by a copy.

@@ -82,8 +82,8 @@ import WorkQueue
       (["--max-priority", "3"], "3.10", nil), (["--type", "quorum"], "4.0", nil),
       (["--type", "stream"], "3.10", nil),
       (["--auto-delete"], "4.3", "deletes the queue with its tasks"),
-      (["--type", "quorum", "--delivery-limit", "9"], "3.10", "drop a task that has never failed"),
-      (["--type", "quorum", "--delivery-limit", "10"], "3.10", nil),
+      (["--type", "quorum", "--delivery-limit", "4"], "3.10", "drop a task that has never failed"),
+      (["--type", "quorum", "--delivery-limit", "5"], "3.10", nil),
       (["--type", "quorum", "--delivery-limit", "0", "--dead-letter"], "4.3", nil),
     ] as [([String], String, String?)])
   func `the advice depends on the broker's version`(options: [String], version: String, note: String?) throws

@@ -70,9 +70,9 @@ import Testing
     }
   }
 
-  @Test func `declare advises a delivery limit of 15, and warns only below 10`() throws {
-    let warning = try warnings(["--type", "quorum", "--delivery-limit", "9"])
+  @Test func `declare advises a delivery limit of 15, and warns only below 5`() throws {
+    let warning = try warnings(["--type", "quorum", "--delivery-limit", "4"])
     #expect(warning.contains("a limit of 15 or more"))
-    try expect(warnings(["--type", "quorum", "--delivery-limit", "10"]), equals: "")
+    try expect(warnings(["--type", "quorum", "--delivery-limit", "5"]), equals: "")
   }
 }

@@ -111,7 +111,7 @@ import Testing
     }
     #expect(worker.error.ranges(of: "parked in").count == 1, "\(worker.error)")
     try Program.workq("purge", "--force", "\(queue).failed").succeed()
-    try Program.workq("retry", queue, "--now").succeed()
+    try Peer.move(from: retryQueue(of: queue, after: .seconds(10)), to: queue)
     try worker.waitForError("[3] b: parked in '\(queue).failed'")
   }
 }

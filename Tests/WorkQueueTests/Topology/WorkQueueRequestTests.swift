@@ -83,7 +83,9 @@ import Testing
     #expect(request().acceptedDeclarations(on: Self.version) == [Self.defaultQueue, Queue(name: "q")])
     for version in [Self.version, BrokerVersion(major: 3, minor: 10)] {
       let accepted = request(Self.quorum).acceptedDeclarations(on: version)
-      #expect(accepted == [Queue(name: "q", type: .quorum), Self.defaultQueue])
+      // On RabbitMQ 3, this request may also mean a failed queue.
+      let failedQueue = QueueSetup.failedQueueDeclaration("q", version: version)
+      #expect(accepted == [Queue(name: "q", type: .quorum), Self.defaultQueue, failedQueue])
     }
     #expect(request(classic.arguments).acceptedDeclarations(on: Self.version) == [classic])
   }

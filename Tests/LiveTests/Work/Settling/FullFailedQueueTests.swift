@@ -28,7 +28,7 @@ import Testing
 
   /// Runs 20 bad tasks and a good one, of which the failed queue takes about five.
   private func overfill(type: String = "quorum") throws -> Program.Result {
-    try limit(#"^q\\.failed$"#, to: 5)
+    try limit(#"^q[.]failed$"#, to: 5)
     try host.sh("workq declare q --type \(type); { seq 20; echo good; } | workq publish --lines -q q")
     return try drain("--wait-for-retries").run()
   }
@@ -47,12 +47,11 @@ import Testing
     #expect(next.output == "")
   }
 
-  @Test(.everyVersion, arguments: types)
+  @Test(.everyVersion, .slow, arguments: types)
   func `a task is parked without another run when there is room, and keeps its failure`(type: String) throws {
     _ = try overfill(type: type)
-    try limit(#"^q\\.failed$"#, to: 100)
-    try host.workq("retry", "q", "--now").succeed()
-    let result = try drain("--rate", "1/h").run()
+    try limit(#"^q[.]failed$"#, to: 100)
+    let result = try drain("--wait-for-retries", "--rate", "1/h").run()
     #expect(result.status == 1)
     #expect(result.output == "")
     for _ in 1...20 {
@@ -64,7 +63,20 @@ import Testing
     try drain().succeed()
   }
 
-  @Test func `a task waits twice as long each time, and a later drain does not wait without end`() throws {
+  @Test func `retry --now runs the waiting tasks again, like the parked ones`() throws {
+    try limit(#"^q[.]failed$"#, to: 1)
+    try host.sh("seq 5 | workq publish --lines -q q")
+    _ = try worker("q", ["--drain", "--max-attempts", "1", "--retry-delay", "1h"], script: "false")
+      .at(host.broker).run()
+    try host.workq("retry", "q", "--now").succeed()
+    let result = try worker("q", ["--drain", "--max-attempts", "1"], script: "echo $WORKQ_ATTEMPT")
+      .at(host.broker).succeed()
+    #expect(result.outputLines == Array(repeating: "1", count: 5))
+  }
+
+  @Test(.slow) func `a task waits twice as long each time, and a later drain does not wait without end`()
+    throws
+  {
     _ = try overfill()
     let waitingCount = try count(in: "q.retry.10000ms")
     let result = try drain("--wait-for-retries").run()
@@ -75,7 +87,7 @@ import Testing
   }
 
   @Test(.everyVersion) func `a policy with drop-head lets old failures fall out`() throws {
-    try limit(#"^q\\.failed$"#, to: 2, overflow: "drop-head")
+    try limit(#"^q[.]failed$"#, to: 2, overflow: "drop-head")
     try host.sh("seq 5 | workq publish --lines -q q")
     let result = try drain().run()
     #expect(result.error.containsWhole("5 parked"), "\(result.error)")
@@ -85,7 +97,7 @@ import Testing
   @Test func `a task stays in its work queue if the user may not create a retry queue`() throws {
     try Peer.declare("q.failed", #"{"x-max-length":0,"x-overflow":"reject-publish"}"#, at: host.broker)
     try publish(["bad"], to: "q", at: host.broker)
-    try host.withUser(configure: #"^q(\\.failed)?$"#, write: ".*", read: ".*") { user in
+    try host.withUser(configure: #"^q([.]failed)?$"#, write: ".*", read: ".*") { user in
       let worker = try worker("q", ["--count", "1"], script: "exit 65").at(user).start()
       try worker.waitForError("could not publish the copy of task 1 to 'q.failed'")
       try Peer.delete("q.failed", at: host.broker)
