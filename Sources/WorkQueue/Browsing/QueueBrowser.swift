@@ -489,7 +489,9 @@ package final class QueueBrowser {
   /// Tells `publish --wait` to wait for a moved task again, if the task was parked and is back in its work queue.
   private func reportRetryToWaiter(of task: Message) {
     let headers = task.properties.headers
-    guard let (number, queue) = Completion.waiter(in: headers), headers?[TaskHeaders.isParked] != nil,
+    let wasReportedAsParked: Bool =
+      headers?[TaskHeaders.isParked] != nil || headers?[TaskHeaders.postponements] != nil
+    guard let (number, queue) = Completion.waiter(in: headers), wasReportedAsParked,
       task.workQueue == options.target
     else { return }
     completions.add([Completion(taskNumber: number, status: .retried)], to: queue)

@@ -149,6 +149,8 @@ package struct ControlTaskInfo: Equatable, Sendable {
     case stopping
     /// The task was cancelled and parked.
     case parked
+    /// The task was cancelled, and waits in a retry queue for room in its failed queue.
+    case postponed
     /// The task succeeded before the cancellation took effect.
     case done
     /// The task was cancelled, but not parked, and the broker redelivers it.

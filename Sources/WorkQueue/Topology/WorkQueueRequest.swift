@@ -36,10 +36,15 @@ package struct WorkQueueRequest {
 
   /// Returns the declaration that creates the queue; `version` is nil for a broker that is not RabbitMQ.
   package func newDeclaration(on version: BrokerVersion?) -> Queue {
-    let declaration: Queue = workQueueDeclaration(on: version)
-    let isFailedQueue: Bool =
-      declaration.arguments.queueType == .quorum && RelatedQueueNames.isFailedQueue(queue.name)
-    return isFailedQueue ? declaration.refusingWhenFull : declaration
+    var declaration: Queue = workQueueDeclaration(on: version)
+    guard declaration.arguments.queueType == .quorum, RelatedQueueNames.isFailedQueue(queue.name) else {
+      return declaration
+    }
+    // A full queue refuses the copies that keep a reader's tasks from the default delivery limit.
+    let usualArguments: FieldTable = QueueSetup.failedQueueDeclaration(queue.name, version: version).arguments
+    declaration.arguments["x-delivery-limit"] =
+      declaration.arguments["x-delivery-limit"] ?? usualArguments["x-delivery-limit"]
+    return declaration.refusingWhenFull
   }
 
   private func workQueueDeclaration(on version: BrokerVersion?) -> Queue {

@@ -30,6 +30,8 @@ package final class AttemptResult {
   package internal(set) var isReportDeferred: Bool = false
   /// Whether the failed queue has confirmed the task's copy.
   package internal(set) var isParked: Bool = false
+  /// Whether a retry queue has confirmed the copy instead, because the failed queue is full.
+  var isParkingPostponed: Bool = false
 
   /// Creates a result that is not decided yet.
   ///

@@ -141,6 +141,7 @@ struct Cancel {
       switch task.state {
       case .done: "done before it could be stopped"
       case .redelivered: "stopped; the broker redelivers it"
+      case .postponed: "cancelled, and waiting for room in its failed queue"
       default: "cancelled and parked"
       }
     console.print(

@@ -68,6 +68,13 @@ import Testing
     #expect(overflow(["x-queue-type": .text("quorum"), "x-max-length": .int64(5)]) == nil)
   }
 
+  @Test(arguments: [version, BrokerVersion(major: 4, minor: 0)])
+  func `a failed queue of the type quorum is the one that a worker would create`(version: BrokerVersion) {
+    let request = WorkQueueRequest(Queue(name: "q.failed", type: .quorum), preferredType: nil)
+    #expect(
+      request.newDeclaration(on: version) == QueueSetup.failedQueueDeclaration("q.failed", version: version))
+  }
+
   @Test(arguments: [nil, QueueType.quorum])
   func `a property that rules out the default queue also overrides the variable`(type: QueueType?) {
     let requests = [

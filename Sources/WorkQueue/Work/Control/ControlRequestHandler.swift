@@ -116,6 +116,7 @@ struct ControlRequestHandler: ~Copyable {
   private static func finalState(after result: AttemptResult) -> ControlTaskInfo.State {
     let isHeld = result.task.state == .unpublishable || result.task.plan == .leaveUnacked
     if result.isOrphaned || result.decision == .release || isHeld { return .redelivered }
+    if result.isParkingPostponed { return .postponed }
     return result.decision == .ack ? .done : .parked
   }
 

@@ -12,11 +12,13 @@ extension HeldTask {
     switch counter {
     case .done:
       completions = completionsOfSuccess(taskNumber: number, nextQueue: nextQueue())
-    case .parked:
+    case .parked, .postponed:
+      // A task is reported when it has failed for good, because a full failed queue may never have room.
+      guard delivery.postponementCount == 0 else { return nil }
       completions = [completionOfFailure(taskNumber: number, status: .parked)]
     case .dropped:
       completions = [completionOfFailure(taskNumber: number, status: .dropped)]
-    case .retried, .requeued, .postponed, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted:
+    case .retried, .requeued, .released, .unpublishable, .orphaned, .publishAbandoned, .uncounted:
       return nil
     }
     return (completions, queue)

@@ -475,6 +475,7 @@ final class Settler {
     if case .postponedParking(let delay) = publish.destination {
       parkingCalendar.add(
         publish.message, of: task.queue.name, after: delay, from: environment.timer.currentTime())
+      task.result?.isParkingPostponed = true
       environment.report(.parkingPostponed(task, delay: delay))
       return follow(.settle(.ack, as: .postponed), for: task)
     }

@@ -74,6 +74,19 @@ import Testing
     #expect(result.outputLines == Array(repeating: "1", count: 5))
   }
 
+  @Test func `publish --wait and cancel learn of a task that waits to be parked`() throws {
+    try Peer.declare("q.failed", #"{"x-max-length":0,"x-overflow":"reject-publish"}"#, at: host.broker)
+    let script = "read t; echo $t; [ $t = bad ] && exit 65; exec sleep 600"
+    let worker = try worker("q", script: script).at(host.broker).start()
+    let publisher = try host.workq("publish", "--wait", "-q", "q", "bad").run()
+    #expect(publisher.status == 1)
+    #expect(publisher.error.contains("exit status 65"), "\(publisher.error)")
+    try host.workq("publish", "-q", "q", "--message-id", "long-task", "long").succeed()
+    try worker.waitForOutput("long\n")
+    let cancel = try host.workq("cancel", "q", "--id", "long-task").succeed()
+    #expect(cancel.output.contains("waiting for room in its failed queue"), "\(cancel.output)")
+  }
+
   @Test(.slow) func `a task waits twice as long each time, and a later drain does not wait without end`()
     throws
   {
