@@ -35,9 +35,9 @@ import Testing
     } while last.status == 137 && kills < 40
     #expect(last.status == 1)
     #expect(last.error.contains("its workers died: 5 unfinished starts"))
-    // Workers record a task's starts after ten redeliveries, and allow five unfinished starts. The number of kills
+    // Workers record a task's starts after three redeliveries, and allow five unfinished starts. The number of kills
     // varies, because a killed worker may lose an ack.
-    #expect((15...20).contains(kills))
+    #expect((8...13).contains(kills))
     #expect(Set(done) == ["innocent 1", "innocent 2", "innocent 3"])
     let parked = try drain("\(queue).failed", usesGet: false)
     #expect(Set(parked.map(\.text)) == ["killer"])
@@ -74,7 +74,7 @@ import Testing
     worker.signal(SIGTERM)
     try expect(worker.end().status, equals: 0)
     let headers = try drain(queue).first?.properties["headers"] as? [String: Any]
-    #expect(headers?["x-workq-starts"] as? Int == 2)
+    #expect(headers?["x-workq-starts"] as? Int == 3)
   }
 
   @Test(.everyVersion) func `loses none of 30 prefetched tasks when the worker is stopped 24 times`() throws {
