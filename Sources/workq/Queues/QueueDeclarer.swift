@@ -45,7 +45,9 @@ struct QueueDeclarer {
     let queue: Queue = request.queue
     let existingType: QueueType? = try connection.revealedType(ofQueue: queue.name)
     let difference: QueueDifference
-    if existingType == .quorum, ![nil, .quorum].contains(queue.arguments.queueType) {
+    // With the type quorum, a request gets the other arguments of a failed queue by itself.
+    let fittingTypes: [QueueType?] = RelatedQueueNames.isFailedQueue(queue.name) ? [.quorum] : [nil, .quorum]
+    if existingType == .quorum, !fittingTypes.contains(queue.arguments.queueType) {
       difference = QueueDifference(property: "x-queue-type", currentValue: "'quorum'", declaration: queue)
     } else if existingType == .quorum, queue.arguments["x-max-priority"] != nil {
       // The broker never names this argument, because it compares only those that the queue's type supports.

@@ -119,6 +119,14 @@ import Testing
     }
   }
 
+  @Test(.everyVersion) func `declare names the type that a worker's failed queue needs`() throws {
+    try publish(["bad"], to: "q", at: host.broker)
+    _ = try drain().run()
+    let result = try host.workq("declare", "q.failed", "--durable").run()
+    #expect(result.error.contains("add --type quorum"), "\(result.error)")
+    try host.workq("declare", "q.failed", "--durable", "--type", "quorum").succeed()
+  }
+
   @Test(.everyVersion) func `the queue of --dead-letter refuses tasks, too`() throws {
     try host.workq("declare", "q", "--type", "quorum", "--dead-letter=dead").succeed()
     let limit = try Broker.shared.version >= RabbitMQVersion(4, 0) ? #""x-delivery-limit":-1,"# : ""

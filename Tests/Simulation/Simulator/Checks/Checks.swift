@@ -15,8 +15,8 @@ final class Checks {
   private static let maxShortRunTime = Time.seconds(600)
   /// The number of workers that a poison message may kill in a story without other faults.
   ///
-  /// A poison message runs up to 17 times before it is parked, and some more times if RabbitMQ 3.10 has changed the
-  /// order of the tasks.
+  /// A poison message runs eight times before it is parked, and some more times if it shares its workers, or if
+  /// RabbitMQ 3.10 has changed the order of the tasks.
   private static let maxPoisonRuns = 40
   /// How long a suspect of a crash runs before a worker starts the next suspect beside it.
   private static let isolationTime: Time = .seconds(10)
