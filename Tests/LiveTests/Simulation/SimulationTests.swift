@@ -20,10 +20,12 @@ struct SimulationTests {
   @Test(
     .slow,
     arguments: [
+      ("alarm-at-delivery-limit", "is lost"),
       ("copies-arrive-while-closing", "repetitions are explained"),
       ("late-count-after-clog", "woken by chance"),
       ("late-exit-after-handover", "woken by chance"),
       ("move-to-leaderless-queue", "tasks are moved"),
+      ("outage-during-copy-of-running-task", "runs twice"),
       ("overlapping-pauses", "starts a task while"),
       ("retry-returns-after-deletion", "runs twice"),
       ("two-consumers-after-deletion", "ends with 75"),
