@@ -1,4 +1,4 @@
-# An alarm delays the copy of a task that runs through its fourth outage. After a further outage, the worker starts the copy, too.
+# An alarm blocks the copy of a task that runs through its fourth outage, so the worker starts the redelivery beside that run.
 RabbitMQ 4.3.6, latency 0.01-0.1, confirms 0.0001-0.01, seed 229236501
 0 service worker0: workq work -q q --resident --window 2 -- true
 0 service worker1: workq work -q q -- true
