@@ -83,6 +83,7 @@ import Testing
     #expect(publisher.error.contains("exit status 65"), "\(publisher.error)")
     try host.workq("publish", "-q", "q", "--message-id", "long-task", "long").succeed()
     try worker.waitForOutput("long\n")
+    try waitUntil("the worker answers") { try host.workq("ps", "q").run().output.contains("long") }
     let cancel = try host.workq("cancel", "q", "--id", "long-task").succeed()
     #expect(cancel.output.contains("waiting for room in its failed queue"), "\(cancel.output)")
   }
