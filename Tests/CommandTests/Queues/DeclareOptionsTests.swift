@@ -125,10 +125,4 @@ import WorkQueue
   func `parses size suffixes as powers of 1024, and refuses an invalid size`(text: String, bytes: Int64?) {
     #expect((try? OptionValue.parseByteCount(text)) == bytes)
   }
-
-  @Test func `a binding without a key is shown with an empty key`() throws {
-    let result = try Program.workq("declare", "q", "--bind", "amq.fanout").run()
-    #expect(result.status == 64)
-    #expect(result.error.contains("use EXCHANGE:KEY, or 'amq.fanout:' for an empty key"), "\(result.error)")
-  }
 }

@@ -72,4 +72,10 @@ import Testing
     try expect(declare.inTerminal().succeed().output, equals: "\(queue): 0 waiting, 1 consumer\r\n")
     #expect(worker.isRunning)
   }
+
+  @Test func `a binding without a key is shown with an empty key`() throws {
+    let result = try Program.workq("declare", "q", "--bind", "amq.fanout").run()
+    #expect(result.status == 64)
+    #expect(result.error.contains("use EXCHANGE:KEY, or 'amq.fanout:' for an empty key"), "\(result.error)")
+  }
 }
