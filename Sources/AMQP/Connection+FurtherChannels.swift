@@ -18,6 +18,17 @@ extension Connection {
     taskChannel = Channel(number: highestChannelNumber, rpcTimeout: options.rpcTimeout)
   }
 
+  /// Sets the task channel aside, and sends the following queue requests on it, as long as they succeed one by one.
+  ///
+  /// If the connection ends during such a request, the broker requeues the channel's deliveries only after that request.
+  package func setAsideTaskChannelForRequests() throws(AMQPError) {
+    let channel: Channel = taskChannel
+    assert(channel.responseDeadline == .never, "a response on a channel that is set aside would be ignored")
+    taskChannel = try takeFreeChannel(preferring: .unopened)
+    setAsideChannelNumbers.append(channel.number)
+    freeChannels.insert(channel, at: freeChannels.startIndex)
+  }
+
   /// Requeues the deliveries of the oldest channel that is set aside, by closing the channel or else by one `basic.nack`.
   package func requeueOldestSetAsideChannel(byClosing closesChannel: Bool) throws(AMQPError) {
     guard let number = setAsideChannelNumbers.popFirst() else { return }

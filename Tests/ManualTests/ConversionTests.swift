@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Runs the recipe "Convert a queue to a quorum queue", and the `ReleasedScripts`, on a classic queue with a task in each state.
+/// Runs the recipe "Change a queue", and the `ReleasedScripts`, on a classic queue with a task in each state.
 @Suite(.live) struct ConversionTests {
   private static let preparation = """
     workq declare invoices --type classic
@@ -40,7 +40,10 @@ import Testing
 
   private static func recipe() throws -> Example.Step {
     let steps: [Example.Step] = Example.inMarkdown.flatMap(\.steps)
-    return try #require(steps.first { $0.command.hasPrefix("workq pause invoices -- workq declare") })
+    let step = try #require(steps.first { $0.command.hasPrefix("workq pause invoices -- workq declare") })
+    // The recipe says what to add on old brokers.
+    return try Broker.shared.defaultWorkQueueType == "quorum"
+      ? step : .init(command: step.command + " --type quorum")
   }
 
   @Test(.slow, .everyVersion, arguments: earlierRuns, [false, true])
@@ -98,9 +101,10 @@ import Testing
     #expect(outputs[4].stdout == Self.tasks)
   }
 
-  @Test(.slow) func `the lines for a quorum queue stop beside a worker, and then keep all tasks`() throws {
-    let change = try #require(Example.shown(marked: "change a quorum queue").first).lines.joined(
-      separator: "\n")
+  @Test(.slow) func `the released lines for a quorum queue stop beside a worker, and then keep all tasks`()
+    throws
+  {
+    let change = ReleasedScripts.linesForQuorumQueue
     let inspection = "workq declare invoices \(Self.safeQuorum) --dead-letter >&2\n\(Self.inspection)"
     let outputs = try Self.run([Self.recipe().command, Self.besideWorker(change), change, inspection])
     #expect(outputs[1].stdout.last == "1")

@@ -10,13 +10,12 @@ import Testing
     #expect(!block.lines.joined().contains("WORKQ_QUEUE_TYPE"))
   }
 
-  @Test func `each example that states the type quorum also states the safeguards of the default queue`()
-    throws
-  {
-    let commands = Example.all.flatMap(\.steps).map(\.command).filter { $0.contains("--type quorum") }
+  @Test func `no example gives up or spells out the safeguards of the default queue`() throws {
+    let commands = Example.all.flatMap(\.steps).map(\.command).filter { $0.contains("workq declare") }
     try #require(!commands.isEmpty)
     for command in commands {
-      #expect(command.contains("--delivery-limit 1000000000 --overflow reject-publish"), "\(command)")
+      #expect(!command.contains("--type quorum"), "\(command)")
+      #expect(!command.contains("1000000000"), "\(command)")
     }
   }
 
@@ -237,6 +236,7 @@ import Testing
     parts.insert(String(try commands(marked: "conversion step").trimmingPrefix("# ")), at: 5)
     let variables: String = parts[0].replacing("q=mail;", with: "q='\(queue)';")
     let chosenParts: [String] = [variables] + steps.map { parts[$0] }
-    return chosenParts.joined(separator: "\n# ").replacing("--recreate", with: "--recreate --force")
+    let type: String = try Broker.shared.defaultWorkQueueType == "quorum" ? "" : " --type quorum"
+    return chosenParts.joined(separator: "\n# ").replacing("--recreate", with: "--recreate --force\(type)")
   }
 }

@@ -47,4 +47,13 @@ enum ReleasedScripts {
     END
     sh change-quorum invoices --dead-letter
     """#
+
+  /// The recipe "Change a quorum queue" of workq 3.0, which is no script.
+  static let linesForQuorumQueue = #"""
+    workq declare invoices.converting --type quorum --overflow reject-publish &&
+      workq move invoices invoices.converting --keep-attempts &&
+      workq declare --check invoices | grep ' 0 waiting, 0 consumers$' &&
+      workq purge invoices --delete --force &&
+      workq declare invoices --type quorum --delivery-limit 1000000000 --overflow reject-publish --dead-letter --recreate --force
+    """#
 }

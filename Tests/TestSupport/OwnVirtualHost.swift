@@ -3,8 +3,8 @@ public final class OwnVirtualHost {
   public let name = freshQueue("host")
   public let broker: Broker
 
-  public init() throws {
-    try Broker.shared.addVirtualHost(name)
+  public init(defaultQueueType: String = "classic") throws {
+    try Broker.shared.addVirtualHost(name, defaultQueueType: defaultQueueType)
     // Erlang's logger drops lines when other tests log many, and `logLines(with:)` would miss them.
     try Broker.shared.evaluate(
       """

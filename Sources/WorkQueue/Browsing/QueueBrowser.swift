@@ -350,7 +350,10 @@ package final class QueueBrowser {
       keep(task)
       return
     }
-    if let transformer {
+    if case .transfer = options.purpose, task.message.isDeletionProbe {
+      // A killed run has left this message behind, and a copy would begin its short lifetime again.
+      ack(task)
+    } else if let transformer {
       transformer.start(task)
     } else if isMove {
       try move(task, as: task.message)

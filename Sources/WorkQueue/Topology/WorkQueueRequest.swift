@@ -12,7 +12,7 @@ package struct WorkQueueRequest {
   ///
   /// The value -1 would not do. RabbitMQ 3 takes it for a limit that the first requeue exceeds, and 4.0 to 4.2 then
   /// put requeued tasks at the tail.
-  package static let defaultDeliveryLimit: Int64 = 1_000_000_000
+  private static let defaultDeliveryLimit: Int64 = 1_000_000_000
 
   /// The name, and the properties that the user has given.
   package let queue: Queue
@@ -34,23 +34,31 @@ package struct WorkQueueRequest {
     queue.isTemporary || queue.arguments["x-max-priority"] != nil || hasRawArguments
   }
 
-  /// Returns the declaration that creates the queue; `version` is nil for a broker that is not RabbitMQ.
+  /// Returns whether `newDeclaration(on:)` chooses the default queue, or a failed queue of the same type.
+  package func choosesDefaultQueue(on version: BrokerVersion?) -> Bool {
+    queue.arguments.queueType == nil && !excludesDefaultQueue && preferredType == nil
+      && version?.classicQueuesSkipFsync == true
+  }
+
+  /// Returns the declaration with which every command creates the queue; `version` is nil for a broker that is not RabbitMQ.
   package func newDeclaration(on version: BrokerVersion?) -> Queue {
-    var declaration: Queue = workQueueDeclaration(on: version)
+    let declaration: Queue = workQueueDeclaration(on: version)
     guard declaration.arguments.queueType == .quorum, RelatedQueueNames.isFailedQueue(queue.name) else {
       return declaration
     }
-    // A full queue refuses the copies that keep a reader's tasks from the default delivery limit.
+    // A failed queue gets the arguments that a worker would give it, unless the request sets them.
     let usualArguments: FieldTable = QueueSetup.failedQueueDeclaration(queue.name, version: version).arguments
-    declaration.arguments["x-delivery-limit"] =
-      declaration.arguments["x-delivery-limit"] ?? usualArguments["x-delivery-limit"]
-    return declaration.refusingWhenFull
+    var failedQueue: Queue = queue
+    failedQueue.arguments.queueType = .quorum
+    failedQueue.arguments["x-delivery-limit"] =
+      queue.arguments["x-delivery-limit"] ?? usualArguments["x-delivery-limit"]
+    return failedQueue.refusingWhenFull
   }
 
   private func workQueueDeclaration(on version: BrokerVersion?) -> Queue {
-    guard queue.arguments.queueType == nil, !excludesDefaultQueue else { return queue }
-    if let preferredType { return Queue(name: queue.name, type: preferredType, arguments: queue.arguments) }
-    return version?.classicQueuesSkipFsync == true ? defaultQueue : queue
+    if choosesDefaultQueue(on: version) { return defaultQueue }
+    guard queue.arguments.queueType == nil, !excludesDefaultQueue, let preferredType else { return queue }
+    return Queue(name: queue.name, type: preferredType, arguments: queue.arguments)
   }
 
   /// The default queue with the requested properties.

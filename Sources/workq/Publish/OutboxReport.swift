@@ -43,22 +43,16 @@ struct OutboxReport {
 
   /// Says how a new queue can get priorities without losing its tasks, unless `--priority` has its effect there.
   ///
-  /// Without a `type`, the queue has the virtual host's default type, which the publisher does not know. If that type is
-  /// quorum, `--recreate` refuses the queue, and changes nothing.
+  /// Without a `type`, the queue has the virtual host's default type. On RabbitMQ 4, it is then classic, because the broker
+  /// has refused a quorum queue.
   private func priorityNote(forCreatedQueue queue: String, type: QueueType?) -> String? {
     guard let priority = settings.publish.properties.priority, priority > 0 else { return nil }
-    guard type == .quorum else {
+    guard type == .quorum, brokerVersion?.quorumQueuesHavePriorities == true else {
       let declare: String = settings.connection.suggestedCommand(
         "declare", "--type classic --max-priority 10 --recreate", Quoted.queueOperands([queue]))
       return
-        "--priority has an effect only if '\(queue)' is a quorum queue of RabbitMQ 4, where urgent tasks need "
-        + "\(Self.lowestUrgentPriority) or more, or has priorities (to add them to a classic queue, let its publishers "
-        + "end, and run: \(declare))"
-    }
-    guard brokerVersion?.quorumQueuesHavePriorities == true else {
-      return
-        "--priority has no effect in the quorum queue '\(queue)' before RabbitMQ 4 (to give it --type classic "
-        + "--max-priority 10, see \(DeclareAdvice.changeRecipe))"
+        "--priority has no effect, because '\(queue)' has no priorities (to make it a classic queue with priorities, "
+        + "let its publishers end, and run: \(declare))"
     }
     guard priority < Self.lowestUrgentPriority else { return nil }
     return "--priority \(priority) does not make a task urgent in the quorum queue '\(queue)' "

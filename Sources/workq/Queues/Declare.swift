@@ -64,12 +64,17 @@ struct Declare {
     _ = try declareWithRoutes(name, isNew: isNew, registryWriter: registryWriter, on: &connection)
   }
 
-  /// Declares only the queue of `--dead-letter`, for a queue whose `--type` is given.
+  /// Declares only the queue of `--dead-letter`, before `queue` is created.
   func declareAndFlushDeadLetterQueue(of queue: Queue, on connection: inout Connection) throws {
     defer { newQueueGuard.waitUntilFlushed() }
     let registryWriter = QueueRegistryWriter(connection.options, at: connection.address)
     defer { registryWriter.finish() }
     _ = try declareDeadLetterQueue(of: queue, registryWriter: registryWriter, on: &connection)
+  }
+
+  /// Returns what the options and WORKQ_QUEUE_TYPE ask of a work queue.
+  func request(named name: String) throws(Failure) -> WorkQueueRequest {
+    queueSettings.request(named: name, preferredType: try preferredType())
   }
 
   /// Returns the type in WORKQ_QUEUE_TYPE, unless the options make that variable irrelevant.
@@ -119,7 +124,7 @@ struct Declare {
       guard case .created(_, let type) = resolved.event else { return nil }
       return Queue(name: name, type: type)
     }
-    var request: WorkQueueRequest = queueSettings.request(named: name, preferredType: try preferredType())
+    var request: WorkQueueRequest = try request(named: name)
     if let delayQueue {
       // A delay queue gets the properties that its name implies, and not the options' properties. Otherwise it would
       // not dead-letter its tasks to the work queue.
@@ -130,6 +135,9 @@ struct Declare {
       request = WorkQueueRequest(declaration, preferredType: nil, hasRawArguments: true)
     }
     let queue: Queue = try QueueDeclarer(request: request).declare(on: &connection)
+    if !isNew, let note = DeclareAdvice.sharingNote(for: request.queue, acceptedAs: queue) {
+      console.terminalNote(note)
+    }
     if isNew, queue.isDurable { newQueueGuard.add(name, createdOn: connection) }
     return queue
   }

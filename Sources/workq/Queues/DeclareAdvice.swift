@@ -3,7 +3,6 @@ internal import WorkQueue
 
 /// Warnings about options of `declare` that have another effect than their user expects.
 enum DeclareAdvice {
-  static let changeRecipe: String = "'Change a quorum queue' in docs/recipes.md"
   static let lengthLimits: [String] = ["x-max-length", "x-max-length-bytes"]
   /// The delivery limit that is as good as none, because a worker that exits every minute needs two years to reach it.
   private static let unreachableDeliveryLimit: Int64 = 1_000_000
@@ -19,6 +18,38 @@ enum DeclareAdvice {
   /// Returns the warning about a classic queue that was created because the options rule out the default queue.
   static func powerCutWarning(forClassicQueue name: String) -> String {
     "with these options, '\(name)' is a classic queue, so a power cut of the broker can lose its newest tasks"
+  }
+
+  /// Returns a note if `--type quorum` has found a work queue with the default queue's safeguards.
+  static func sharingNote(for requested: Queue, acceptedAs accepted: Queue) -> String? {
+    guard requested.arguments.queueType == .quorum, accepted != requested,
+      !RelatedQueueNames.isFailedQueue(requested.name)
+    else { return nil }
+    return
+      "'\(requested.name)' has further arguments as safeguards, so other clients cannot declare it with only this type "
+      + "(to share it, add --recreate)"
+  }
+
+  /// Returns a warning if `--recreate` takes safeguards of the default queue, or of a failed queue, away.
+  static func lostSafeguardsWarning(replacing old: Queue, by new: Queue) -> String? {
+    func hasNoDeliveryLimit(_ queue: Queue) -> Bool {
+      queue.arguments["x-delivery-limit"]?.integer.map { $0 < 0 || $0 >= unreachableDeliveryLimit } == true
+    }
+    func refusesWhenFull(_ queue: Queue) -> Bool { queue.arguments["x-overflow"]?.text == "reject-publish" }
+    guard old.arguments.queueType != .classic, hasNoDeliveryLimit(old) || refusesWhenFull(old) else {
+      return nil
+    }
+    var dangers: [String] = []
+    if new.arguments.queueType != .quorum {
+      dangers.append("a power cut")
+    } else if hasNoDeliveryLimit(old), !hasNoDeliveryLimit(new) {
+      dangers.append("a delivery limit")
+    }
+    if refusesWhenFull(old), !refusesWhenFull(new) { dangers.append("a length limit") }
+    guard !dangers.isEmpty else { return nil }
+    return
+      "with these options, '\(new.name)' loses its safeguards against \(dangers.joined(separator: " and ")) (see THE "
+      + "DEFAULT QUEUE in 'man workq-queues')"
   }
 
   /// Returns the warning about a quorum queue with `x-expires`.
@@ -162,16 +193,14 @@ extension Failure {
   /// `existingType` is nil if the broker does not reveal the queue's type.
   init(_ difference: QueueDifference, of queue: Queue, existingType: QueueType?, at location: String) {
     let type: QueueType? = queue.arguments.queueType
-    let classicAdvice: String =
-      "to change a classic queue, add \(type == nil ? "--type and " : "")--recreate; "
     let conversion: String =
       switch existingType {
       case _ where type == .stream || DelayQueue(name: queue.name) != nil: ""
       case .stream: ""
       case .quorum where type == nil && difference.name == "--type": "add --type quorum; "
-      case .quorum: "to change it, see \(DeclareAdvice.changeRecipe); "
-      case .classic: classicAdvice
-      default: "\(classicAdvice)for a quorum queue, see \(DeclareAdvice.changeRecipe); "
+      case _ where difference.name.hasPrefix("--retry-") && difference.isSet: "to change it, use a policy; "
+      case .classic where type == nil: "to change it, add --recreate, and to keep its type, --type classic; "
+      default: "to change it, add --recreate; "
       }
     self.init(
       .configuration,
@@ -200,7 +229,8 @@ extension Failure {
       "x-max-priority":
         "for a quorum queue of RabbitMQ 4, leave it out, and publish with --priority 5 or more; otherwise, use --type classic",
       "auto-delete": "use --type classic", "non-durable": "use --type classic",
-      "x-delivery-limit": "use --type quorum",
+      "x-delivery-limit": "use --type quorum", "x-delayed-retry-type": "use --type quorum",
+      "x-delayed-retry-min": "use --type quorum", "x-delayed-retry-max": "use --type quorum",
     ]
   }
 }

@@ -6,7 +6,7 @@ internal import WorkQueue
 struct DeclareSettings: Equatable {
   /// Whether missing queues are only reported, and not created (`--check`).
   var onlyChecks: Bool = false
-  /// Whether a classic queue with other properties is replaced (`--recreate`).
+  /// Whether a queue with other properties is replaced (`--recreate`).
   var recreates: Bool = false
   var skipsConfirmation: Bool = false
   var bindings: [Declare.Binding] = []
@@ -33,10 +33,10 @@ extension Declare {
       name: "declare", summary: "Make sure that queues exist", operands: .list("queue", atMost: nil),
       examples: """
         $ workq declare                create task_queue if it is missing
-        $ workq declare mail --type classic
-                                       for programs that declare it without a type
-        $ workq declare mail --type classic --max-priority 10 --recreate
-                                       change a queue; stop its publishers first
+        $ workq declare mail --recreate
+                                       make it the default queue; stop publishers first
+        $ workq declare mail --type quorum --recreate
+                                       share it with programs that state that type
         $ workq declare jobs --max-length 1000 --dead-letter
                                        also create jobs.failed, for dead letters
         $ workq declare errors --bind logs:error.#
@@ -48,19 +48,18 @@ extension Declare {
         A difference in an --arg goes unnoticed if the broker does not know that argument.
         Without a type, a new queue keeps its tasks through a power cut: from RabbitMQ 3.13 on, it is a quorum \
         queue with two safeguards; see THE DEFAULT QUEUE in workq-queues(7).
-        To change the type or other properties of a classic queue, add --recreate. For the TTL, lengths and \
-        dead letters of any queue, you can use a RabbitMQ policy instead.
+        To change a queue and keep its tasks, add --recreate. For the TTL, lengths and dead letters, you can \
+        use a RabbitMQ policy instead.
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
       optionGroups: { [actionOptions, propertyOptions] },
       validate: { (settings) throws(UsageError) in
         let declare = settings.declare
         try declare.queue.validate()
-        // A default would be dangerous: `--dead-letter invoices` leaves the default queue, and after an interruption, a
-        // worker may have created a queue of the default type.
+        // A default would be dangerous: `--dead-letter invoices` would change task_queue.
         try throwUsageError(
           if: declare.recreates && settings.operands.count != 1, reason: "--recreate needs exactly one queue",
-          advice: "name it first: workq declare QUEUE --type TYPE --recreate")
+          advice: "name it first: workq declare QUEUE --recreate")
         if let warning = DeclareAdvice.deadLetterOperandWarning(for: settings) {
           settings.warnings.append(warning)
         }
@@ -98,12 +97,12 @@ extension Declare {
           settings.declare.bindings.append(binding)
         },
         .flag(
-          "recreate", common: true, summary: "Replace a classic queue if it differs",
+          "recreate", common: true, summary: "Replace a queue that differs, and keep its tasks",
           details: """
-            Stop the queue's publishers first, or a new task can be lost. Waiting tasks are kept, but you must give the \
-            queue's bindings and properties again; see CHANGING A QUEUE in workq-declare(1).
+            The queue becomes the one that the same options would create, so give its bindings and properties again. \
+            Stop its publishers first, or a new task can be lost; see CHANGING A QUEUE in workq-declare(1).
             """,
-          excludes: ["check": ""], needs: ["type"]
+          excludes: ["check": ""]
         ) { $0.declare.recreates = true },
         .flag("force", short: "f", summary: "Do not ask", needs: ["recreate"]) {
           $0.declare.skipsConfirmation = true
@@ -206,7 +205,8 @@ extension Declare {
         .value(
           "retry-delay", valueName: "duration",
           summary: "Let the broker delay retries by this time",
-          details: "For `work --retry-by broker`. Needs --type quorum, and RabbitMQ 4.3 or later.",
+          details:
+            "For `work --retry-by broker`. Needs a quorum queue, such as the default queue, and RabbitMQ 4.3 or later.",
           apply: setDurationArgument("x-delayed-retry-min", atMost: DelayQueue.maxDelay)),
         .value(
           "retry-max-delay", valueName: "duration",

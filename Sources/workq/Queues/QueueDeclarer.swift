@@ -45,9 +45,13 @@ struct QueueDeclarer {
     let queue: Queue = request.queue
     let existingType: QueueType? = try connection.revealedType(ofQueue: queue.name)
     let difference: QueueDifference
-    // With the type quorum, a request gets the other arguments of a failed queue by itself.
-    let fittingTypes: [QueueType?] = RelatedQueueNames.isFailedQueue(queue.name) ? [.quorum] : [nil, .quorum]
-    if existingType == .quorum, !fittingTypes.contains(queue.arguments.queueType) {
+    let version = BrokerVersion(serverVersion: connection.serverVersion)
+    // A declaration without a type can fit a quorum work queue, by the virtual host's default type. It cannot fit a failed
+    // queue, whose arguments come only with the type quorum.
+    let needsType: Bool =
+      request.newDeclaration(on: version).arguments.queueType != .quorum
+      && (queue.arguments.queueType != nil || RelatedQueueNames.isFailedQueue(queue.name))
+    if existingType == .quorum, needsType {
       difference = QueueDifference(property: "x-queue-type", currentValue: "'quorum'", declaration: queue)
     } else if existingType == .quorum, queue.arguments["x-max-priority"] != nil {
       // The broker never names this argument, because it compares only those that the queue's type supports.

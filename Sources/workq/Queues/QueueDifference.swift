@@ -19,6 +19,9 @@ struct QueueDifference: Equatable {
   /// The existing queue's value, "not set", or "different" if the broker's reply was truncated.
   let value: String
 
+  /// Whether the existing queue has the property.
+  var isSet: Bool { value != "not set" }
+
   /// Translates a property that the broker has named into the terms of the options.
   ///
   /// - Parameters:

@@ -49,7 +49,8 @@ struct QueueSettings: Equatable {
     let hasMaxDelay = arguments["x-delayed-retry-max"] != nil
     guard hasMinDelay || hasMaxDelay else { return }
     try throwUsageError(
-      if: type != .quorum, reason: "only quorum queues can delay retries", advice: "add --type quorum")
+      if: type != nil && type != .quorum, reason: "only quorum queues can delay retries",
+      advice: "leave out --type")
     try throwUsageError(if: !hasMinDelay, reason: "--retry-max-delay needs --retry-delay")
   }
 

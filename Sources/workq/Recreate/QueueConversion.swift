@@ -5,17 +5,15 @@ internal import WorkQueue
 
 /// Moves a queue's tasks to `QUEUE.converting`, replaces the queue, and moves the tasks back.
 ///
-/// Each task is in one of the two queues at all times, and a queue is deleted only when it is empty. So the same command can
+/// Each task is in one of the two queues at all times, and `EmptyQueueDeleter` deletes a queue only when it is empty. So the same command can
 /// continue from any state, and nothing records how far a run has come.
 final class QueueConversion {
-  /// The limit for the moves from one queue; the later moves fetch the retries and delayed tasks that have become due.
+  /// The limit for the moves from one queue; the later moves fetch the tasks that have arrived meanwhile.
   private static let maxMoveCount: Int = 3
   /// How long the old queue must stay empty before its deletion, which shows that no publisher is busy.
   ///
   /// The broker confirms a task that reaches a classic queue during its deletion (`handle_eol` in `rabbit_channel`).
   private static let quietPeriod: Duration = .seconds(1)
-  private static let arrivalAdvice: String =
-    "stop its publishers and workers, and choose a time when no retries or delayed tasks become due"
 
   private let plan: RecreatePlan
   private let lock: RecreateLock
@@ -24,6 +22,9 @@ final class QueueConversion {
   /// The number of tasks that this run has moved to the temporary queue.
   private var storedCount: Int = 0
   private var listing: ConversionListing
+  private var deleter: EmptyQueueDeleter
+  /// Keeps retries and delayed tasks away, from the last moves out of the old queue until the new queue exists.
+  private var dueTaskHold: DueTaskHold?
   private var checks: RecreateChecks { RecreateChecks(plan: plan) }
 
   init(_ plan: RecreatePlan, lock: RecreateLock, on connection: Connection) throws(SignalSetupError) {
@@ -31,18 +32,33 @@ final class QueueConversion {
     self.lock = lock
     self.connection = connection
     listing = ConversionListing(plan: plan, options: connection.options)
+    deleter = EmptyQueueDeleter(plan: plan, lock: lock)
     signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
   }
 
   /// Brings the queue from `state` to the plan's declaration; after a signal, the process ends here.
   func run(from state: Recreate.QueueState) throws(Failure) {
+    do throws(Failure) {
+      try convert(from: state)
+    } catch {
+      throw deleter.deletedTaskCount > 0 ? Failure(.partiallyPublished, message: error.message) : error
+    }
+    guard deleter.deletedTaskCount > 0 else { return }
+    throw Failure(
+      .partiallyPublished,
+      message: "\(plan.address.location): '\(plan.name)' was recreated, but has lost "
+        + NumberFormat.taskCount(deleter.deletedTaskCount))
+  }
+
+  private func convert(from state: Recreate.QueueState) throws(Failure) {
     do {
+      defer { releaseDueTasks() }
       if state == .different { try emptyAndDeleteQueue() }
       try declareQueue(isNew: state != .equal)
     } catch {
       exitIfInterrupted()
       // `pause` resumes the workers when this process has ended, so the tasks must be where the workers look.
-      let areTasksBack: Bool = recover(from: error)
+      let areTasksBack: Bool = !deleter.isDeletionPending && recover(from: error)
       throw plan.failure(for: error, mayHaveStrandedTasks: !areTasksBack)
     }
     let returnedCount: Int
@@ -62,11 +78,11 @@ final class QueueConversion {
   // MARK: The steps
 
   private func emptyAndDeleteQueue() throws {
-    // After the deletion, the new queue could not be changed again if the broker refused its dead-letter queue.
-    try plan.declare.declareAndFlushDeadLetterQueue(of: plan.declaration, on: &connection)
+    // After the deletion, no queue would have the name if the broker refused the dead-letter queue.
+    try plan.declare.declareAndFlushDeadLetterQueue(of: plan.typedDeclaration, on: &connection)
     if try connection.status(ofQueue: plan.temporaryName) == nil { try createTemporaryQueue() }
-    storedCount = try moveAll(from: plan.name, to: plan.temporaryName, quietPeriod: Self.quietPeriod)
-    try checks.checkKeepsTasks(of: [plan.temporaryName], on: &connection)
+    try emptyQueue()
+    try checks.checkKeepsTasks(of: [plan.temporaryName], on: connection)
     // The broker's conditions miss the unacked tasks of readers and of stopping workers.
     var readingLock = try ReadingLock.acquire(for: plan.name, on: &connection) {
       ReportingBrowser.reportWait(for: plan.name, to: plan.console)
@@ -76,16 +92,33 @@ final class QueueConversion {
     }
     try checks.checkUnused(near: connection)
     exitIfInterrupted()
-    do {
-      try delete(.delete(plan.name, ifUnused: true, ifEmpty: true))
-    } catch let error as AMQPError where error.kind == .preconditionFailed {
-      throw plan.refusal(.temporaryFailure, "\(error.detail) (\(Self.arrivalAdvice))")
-    }
+    try deleter.deleteOldQueue(on: connection, hold: dueTaskHold)
     plan.console.info("any old bindings of '\(plan.name)' are gone; the new queue gets only those of --bind")
     try readingLock.release(on: connection)
     // On RabbitMQ 3.10, a channel that has used the classic queue crashes at `basic.get` from the new quorum queue
     // (`RecreateTests`, "a missing queue is created").
     try connection.closeChannel()
+  }
+
+  /// Moves the backlog, holds the tasks that would fall due, and moves those that have fallen due before.
+  private func emptyQueue() throws {
+    flushDefinition(of: plan.temporaryName)
+    // The backlog comes first, because its move can outlast the margin of the hold.
+    if try !checkStaysIdle(plan.name, for: .zero) {
+      storedCount = try move(from: plan.name, to: plan.temporaryName)
+    }
+    dueTaskHold = try DueTasks(plan: plan).hold(near: connection)
+    exitIfInterrupted()
+    storedCount += try moveAll(from: plan.name, to: plan.temporaryName, quietPeriod: Self.quietPeriod)
+  }
+
+  private func releaseDueTasks() {
+    do throws(AMQPError) {
+      try dueTaskHold.take()?.release()
+    } catch {
+      // The end of the hold's connection has requeued the tasks, too.
+      plan.console.debug(error.fullDescription)
+    }
   }
 
   private func createTemporaryQueue() throws {
@@ -105,11 +138,12 @@ final class QueueConversion {
 
   /// Moves the tasks to the new queue, warns of those that a restart would take, and returns the number of all.
   private func moveTasksBack() throws -> Int {
+    flushDefinition(of: plan.name)
     var transientCount: Int = 0
     let movedCount: Int = try moveAll(from: plan.temporaryName, to: plan.name) { task in
       if task.message.properties.deliveryMode != .persistent { transientCount += 1 }
     }
-    if transientCount > 0, plan.declaration.arguments.queueType == .classic {
+    if transientCount > 0, plan.newType == .classic {
       plan.console.warning(
         "a restart of the broker will remove \(NumberFormat.taskCount(transientCount)) from '\(plan.name)', because a "
           + "classic queue keeps only persistent tasks (to keep all, recreate it with --type quorum)")
@@ -117,20 +151,20 @@ final class QueueConversion {
     return movedCount
   }
 
-  /// Deletes the temporary queue, which was just found empty; a quorum queue has no conditions.
   private func deleteTemporaryQueue() throws {
-    try delete(.delete(plan.temporaryName))
+    try deleter.deleteTemporaryQueue(on: connection)
     let isUnlisted: Bool = FamilyDeleter(settings: plan.settings).unregister(
       plan.temporaryName, on: connection)
     if !isUnlisted { plan.console.debug("'\(plan.temporaryName)' may stay in the list of queues") }
   }
 
-  private func delete(_ request: QueueRequest) throws {
-    guard lock.isHeld(by: connection) else {
-      throw plan.refusal(
-        .temporaryFailure, "the connection with its lock has ended, so another run may have begun")
-    }
-    try connection.perform(request)
+  // MARK: Moves
+
+  /// Waits until the target of a move is on the broker's disk, even if a killed run or another client has created it.
+  private func flushDefinition(of target: String) {
+    let newQueueGuard = NewQueueGuard()
+    newQueueGuard.add(target, createdOn: connection)
+    newQueueGuard.waitUntilFlushed()
   }
 
   /// Moves tasks until `source` has had neither a task nor a consumer for `quietPeriod`, and returns their number.
@@ -138,30 +172,31 @@ final class QueueConversion {
     from source: String, to target: String, quietPeriod: Duration = .zero, isRecovering: Bool = false,
     visit: (Delivery) -> Void = { _ in }
   ) throws -> Int {
-    // A new target may not be on the broker's disk yet, even if a killed run or another client has created it.
-    let newQueueGuard = NewQueueGuard()
-    newQueueGuard.add(target, createdOn: connection)
-    newQueueGuard.waitUntilFlushed()
-    let move = CountedMove(plan: plan, source: source, target: target, toleratesConsumers: isRecovering)
     var movedCount: Int = 0
     var moveCount: Int = 0
     while try !checkStaysIdle(source, for: quietPeriod) {
-      guard moveCount < Self.maxMoveCount else {
-        throw plan.refusal(
-          .temporaryFailure, "'\(source)' does not stay empty and unused (\(Self.arrivalAdvice))")
-      }
-      if !isRecovering { try listing.listBeforeMove(keepingAlive: connection) }
-      exitIfInterrupted()
-      movedCount += try move.run(on: &connection, signals: signals, visit: visit)
+      guard moveCount < Self.maxMoveCount else { throw plan.refusal(forRefilledQueue: source) }
+      movedCount += try move(from: source, to: target, isRecovering: isRecovering, visit: visit)
       moveCount += 1
-      exitIfInterrupted()
     }
+    return movedCount
+  }
+
+  /// Moves the tasks that are ready now, and returns their number.
+  private func move(
+    from source: String, to target: String, isRecovering: Bool = false, visit: (Delivery) -> Void = { _ in }
+  ) throws -> Int {
+    if !isRecovering { try listing.listBeforeMove(keepingAlive: connection) }
+    exitIfInterrupted()
+    let move = CountedMove(plan: plan, source: source, target: target, toleratesConsumers: isRecovering)
+    let movedCount: Int = try move.run(on: &connection, signals: signals, visit: visit)
+    exitIfInterrupted()
     return movedCount
   }
 
   /// Returns whether a queue is missing, or has neither a task nor a consumer, both now and after `period`.
   private func checkStaysIdle(_ queue: String, for period: Duration) throws(AMQPError) -> Bool {
-    guard let status = try Connection.verifiedStatus(ofQueue: queue, on: &connection) else { return true }
+    guard let status = try connection.verifiedStatusKeepingLocks(ofQueue: queue) else { return true }
     guard status.readyCount == 0, status.consumerCount == 0 else { return false }
     guard period > .zero else { return true }
     let deadline: Instant = .after(period)
@@ -181,6 +216,7 @@ final class QueueConversion {
         _ = try RecreateLock(for: plan.name, on: connection)
       }
       guard try connection.status(ofQueue: plan.temporaryName) != nil else { return true }
+      flushDefinition(of: plan.name)
       _ = try moveAll(from: plan.temporaryName, to: plan.name, isRecovering: true)
       if lock.isHeld(by: connection) { try deleteTemporaryQueue() }
       return true

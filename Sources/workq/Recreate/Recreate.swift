@@ -24,7 +24,7 @@ struct Recreate {
   static func run(_ settings: Settings) throws {
     let name: String = try settings.connection.queueNames(settings.operands)[0]
     try settings.withConnection(for: "declare") { connection, _ in
-      var recreate = Recreate(plan: RecreatePlan(settings: settings, name: name, address: connection.address))
+      var recreate = Recreate(plan: try RecreatePlan(settings: settings, name: name, on: connection))
       try recreate.run(on: &connection)
     }
   }
@@ -32,7 +32,7 @@ struct Recreate {
   private mutating func run(on connection: inout Connection) throws {
     try RecreateChecks(plan: plan).checkNames()
     let lock: RecreateLock = try acquireLock(on: connection)
-    let state: QueueState = try compareAndCompletePlan(on: connection)
+    let state: QueueState = try compare(on: connection)
     let isInterrupted: Bool = try connection.status(ofQueue: plan.temporaryName) != nil
     plan.declare.warnAboutProperties(of: [plan.name], on: connection)
     guard state == .different || isInterrupted else {
@@ -43,7 +43,7 @@ struct Recreate {
 
     if isInterrupted { try RecreateChecks(plan: plan).checkTemporaryQueue(on: connection) }
     do {
-      try RecreateChecks(plan: plan).checkBeforeQuestion(state, on: &connection)
+      plan.newType = try RecreateChecks(plan: plan).checkBeforeQuestion(state, on: connection)
       try confirm(deletesQueue: state == .different, isInterrupted: isInterrupted)
     } catch  where isInterrupted {
       throw plan.failure(for: error, mayHaveStrandedTasks: true)
@@ -51,7 +51,7 @@ struct Recreate {
     let conversion = try QueueConversion(plan, lock: lock, on: connection)
     try conversion.run(from: state)
     try report(.recreated, on: &connection)
-    if plan.declaration.arguments.queueType == .quorum { try warnIfFailedQueueIsClassic(on: connection) }
+    if plan.newType == .quorum { try warnIfFailedQueueIsClassic(on: connection) }
   }
 
   private func acquireLock(on connection: Connection) throws -> RecreateLock {
@@ -63,20 +63,19 @@ struct Recreate {
     }
   }
 
-  /// Compares the queue with the options, and adds the arguments of a failed queue unless a plain `declare` would succeed.
-  private mutating func compareAndCompletePlan(on connection: Connection) throws -> QueueState {
-    let exists: Bool = try connection.status(ofQueue: plan.name) != nil
-    if exists, try plan.declareUnlessDifferent(on: connection) { return .equal }
-    let plainDeclaration: Queue = plan.declaration
-    plan.addFailedQueueArguments(for: BrokerVersion(serverVersion: connection.serverVersion))
-    guard exists else { return .missing }
-    guard plan.declaration != plainDeclaration else { return .different }
-    return try plan.declareUnlessDifferent(on: connection) ? .equal : .different
+  /// Compares the queue with the plan's declaration, and records in the plan what a different queue is.
+  private mutating func compare(on connection: Connection) throws -> QueueState {
+    guard try connection.status(ofQueue: plan.name) != nil else { return .missing }
+    if try plan.declareUnlessDifferent(on: connection) { return .equal }
+    guard plan.version != nil else { throw plan.refusal(.configuration, "the broker is not RabbitMQ") }
+    var oldQueue: Queue = try QueueLifetimeProbe.learnDeclaration(of: plan.name, on: connection).queue
+    oldQueue.arguments.queueType = try connection.detectType(ofQueue: plan.name)
+    plan.oldQueue = oldQueue
+    return .different
   }
 
   /// Throws unless the user has given `--force`, or agrees at a terminal.
   private func confirm(deletesQueue: Bool, isInterrupted: Bool) throws(Failure) {
-    guard !plan.settings.declare.skipsConfirmation else { return }
     var effects: [String] = []
     if deletesQueue {
       effects.append(
@@ -87,10 +86,18 @@ struct Recreate {
       effects.append("'\(plan.temporaryName)' is deleted after its tasks have moved to '\(plan.name)'")
     }
     let effect: String = effects.joined(separator: "; ")
-    guard Console.canPrompt else {
+    let asks: Bool = !plan.settings.declare.skipsConfirmation
+    if asks, !Console.canPrompt {
       throw plan.refusal(.usage, "\(effect), and workq cannot ask first without a terminal (add --force)")
     }
-    let question = "Recreate '\(plan.name)' at \(plan.address.location)? Then \(effect)."
+    if let oldQueue = plan.oldQueue,
+      let warning = DeclareAdvice.lostSafeguardsWarning(replacing: oldQueue, by: plan.typedDeclaration)
+    {
+      console.alwaysWarn(warning)
+    }
+    guard asks else { return }
+    let question: String =
+      "Recreate '\(plan.name)' at \(plan.address.location) as \(plan.newQueueDescription)? Then \(effect)."
     guard console.promptYesOrNo(question.sanitized) else {
       throw plan.refusal(.configuration, "the answer was not yes")
     }

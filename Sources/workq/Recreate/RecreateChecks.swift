@@ -14,10 +14,7 @@ struct RecreateChecks {
 
   /// Refuses what the command line alone rules out.
   func checkNames() throws(Failure) {
-    let type: QueueType? = plan.declaration.arguments.queueType
-    guard type == .classic || type == .quorum else {
-      throw plan.refusal(.configuration, "workers can only use a classic or a quorum queue")
-    }
+    if let type = plan.newType { try checkNewType(type) }
     guard DelayQueue(name: plan.name) == nil, DelayQueue(legacyName: plan.name) == nil else {
       throw plan.refusal(
         .configuration, "the tasks of a retry or delay queue would wait for their whole delay again")
@@ -28,32 +25,68 @@ struct RecreateChecks {
     }
   }
 
-  /// Refuses a change that would fail or lose tasks; no task moves before this.
-  func checkBeforeQuestion(_ state: Recreate.QueueState, on connection: inout Connection) throws {
-    if state == .different { try checkIsClassic(on: connection) }
+  /// Refuses a change that would fail or lose tasks, and returns the type of the new queue; no task moves before this.
+  func checkBeforeQuestion(_ state: Recreate.QueueState, on connection: Connection) throws -> QueueType {
+    if let oldQueue = plan.oldQueue { try checkCanBeDeleted(oldQueue) }
     // The tasks of a queue that is right already stay where they are.
     let sources: [String] = [plan.temporaryName] + (state == .different ? [plan.name] : [])
-    try checkKeepsTasks(of: sources, on: &connection)
+    try checkKeepsTasks(of: sources, on: connection)
     if state != .equal { try checkHasRoom(forTasksOf: sources, on: connection) }
-    try checkOnProbe(on: connection)
+    let newType: QueueType = try checkOnProbe(on: connection)
+    try checkNewType(newType)
+    if let oldQueue = plan.oldQueue { try checkIsNoUnstatedDowngrade(from: oldQueue, to: newType) }
+    // The last check opens a further connection, so that it meets a limit on connections as the change would.
+    let holdConnection: Connection? =
+      state == .different ? try DueTasks(plan: plan).checkCanHold(near: connection) : nil
+    defer { holdConnection?.close() }
     try checkUnused(near: connection)
+    return newType
   }
 
-  /// Refuses a queue that the broker cannot delete on the condition that it is empty.
-  private func checkIsClassic(on connection: Connection) throws {
-    guard BrokerVersion(serverVersion: connection.serverVersion) != nil else {
-      throw plan.refusal(.configuration, "the broker is not RabbitMQ")
+  // MARK: Types
+
+  private func checkNewType(_ type: QueueType) throws(Failure) {
+    guard type == .classic || type == .quorum else {
+      throw plan.refusal(.configuration, "workers can only use a classic or a quorum queue")
     }
-    // A long name hides the type. The broker then refuses the deletion of a quorum queue, and the tasks move back.
-    guard let type = try connection.detectType(ofQueue: plan.name), type != .classic else { return }
-    let advice: String =
-      type == .quorum
-      ? " (for limits, a TTL or dead letters, use a RabbitMQ policy, or see \(DeclareAdvice.changeRecipe))"
-      : ""
+  }
+
+  /// Refuses a queue whose tasks no move can reach: a stream, or a queue whose arguments make the broker hide some.
+  private func checkCanBeDeleted(_ oldQueue: Queue) throws(Failure) {
+    if let type = oldQueue.arguments.queueType, type != .classic, type != .quorum {
+      throw plan.refusal(
+        .configuration,
+        "it has other properties and the type \(type.rawValue), and only a classic or a quorum queue can be emptied"
+      )
+    }
+    let arguments: FieldTable = oldQueue.arguments
+    let hidingOption: String
+    if arguments["x-delayed-retry-type"]?.text ?? "disabled" != "disabled",
+      arguments["x-delayed-retry-min"]?.integer ?? 0 > 0
+    {
+      hidingOption = "--retry-delay"
+    } else if arguments["x-dead-letter-strategy"]?.text == "at-least-once" {
+      hidingOption = "x-dead-letter-strategy"
+    } else {
+      return
+    }
     throw plan.refusal(
       .configuration,
-      "it has other properties and the type \(type.rawValue), and only a classic queue can be deleted safely\(advice)"
-    )
+      "with its \(hidingOption), the broker can hide tasks (let its workers empty it, and delete it yourself; see "
+        + "\(RecreatePlan.countRecipe))")
+  }
+
+  /// Refuses to make a quorum queue classic unless the user says so; a long name can hide that the old queue is classic.
+  private func checkIsNoUnstatedDowngrade(from oldQueue: Queue, to newType: QueueType) throws(Failure) {
+    guard oldQueue.arguments.queueType != .classic, newType == .classic,
+      plan.request.queue.arguments.queueType == nil
+    else { return }
+    let change: String =
+      oldQueue.arguments.queueType == nil
+      ? "its long name hides its type, and the new queue would be classic"
+      : "it would become a classic queue, which is less safe than a quorum queue"
+    let alternative: String = plan.request.excludesDefaultQueue ? "" : "; otherwise, add --type quorum"
+    throw plan.refusal(.configuration, "\(change) (if you want that, add --type classic\(alternative))")
   }
 
   /// Refuses a temporary queue that the user may not read, or that is another program's by its type or its consumers.
@@ -77,19 +110,17 @@ struct RecreateChecks {
   ///
   /// Comparing a limit with the backlog would not do: on RabbitMQ 4.3, a limit of 8,000 bytes kept 153 of 1,000 tasks of four
   /// bytes.
-  func checkKeepsTasks(of sources: [String], on connection: inout Connection) throws {
+  func checkKeepsTasks(of sources: [String], on connection: Connection) throws {
     guard let option = Self.discardingOption(in: plan.declaration) else { return }
     for source in sources {
-      guard try Connection.verifiedStatus(ofQueue: source, on: &connection)?.readyCount ?? 0 > 0 else {
-        continue
-      }
+      guard try connection.verifiedStatusKeepingLocks(ofQueue: source)?.readyCount ?? 0 > 0 else { continue }
       throw plan.refusal(
         .configuration,
         "\(option) could discard its waiting tasks (change the options, or wait until the queue is empty)")
     }
   }
 
-  /// Refuses a `--max-length` below the backlog, which could not be raised again for a quorum queue.
+  /// Refuses a `--max-length` below the backlog, which would leave tasks in the temporary queue.
   private func checkHasRoom(forTasksOf sources: [String], on connection: Connection) throws {
     guard let limit = plan.declaration.arguments["x-max-length"]?.integer else { return }
     let counts: [UInt32] = try sources.compactMap { try connection.status(ofQueue: $0)?.readyCount }
@@ -114,7 +145,9 @@ struct RecreateChecks {
   }
 
   /// Tries the properties and the bindings on a queue without tasks, which the lock reserves for this process.
-  private func checkOnProbe(on connection: Connection) throws {
+  ///
+  /// - Returns: The type that the broker has given to that queue.
+  private func checkOnProbe(on connection: Connection) throws -> QueueType {
     var probe: Queue = plan.declaration
     probe.name = RelatedQueueNames.recreateProbe(for: plan.name)
     probe.arguments["x-expires"] = probe.arguments["x-expires"] ?? .int64(Self.probeExpiryMilliseconds)
@@ -135,7 +168,9 @@ struct RecreateChecks {
       try connection.perform(.delete(probe.name))
       throw plan.refusal(ExitStatus(error.kind), "the broker refuses its --bind: \(error.detail)")
     }
+    let type: QueueType = try plan.newType ?? connection.revealedType(ofQueue: probe.name) ?? .classic
     try connection.perform(.delete(probe.name))
+    return type
   }
 
   // MARK: Workers
@@ -163,5 +198,16 @@ struct RecreateChecks {
         "cannot tell whether a stopping worker still runs a task from '\(queue)': \(error.detail)")
       return try connection.status(ofQueue: queue)?.consumerCount ?? 0 > 0
     }
+  }
+}
+
+extension Connection {
+  /// Returns the result of `verifiedStatus(ofQueue:response:on:)` without replacing this connection, which has the locks.
+  ///
+  /// A quorum queue with a single active consumer refuses the verification, and the broker then closes only the channel.
+  func verifiedStatusKeepingLocks(ofQueue name: String) throws(AMQPError) -> Queue.Status? {
+    var connection: Connection = self
+    defer { if connection !== self { connection.close() } }
+    return try Connection.verifiedStatus(ofQueue: name, on: &connection)
   }
 }

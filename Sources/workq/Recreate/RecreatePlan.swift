@@ -3,20 +3,39 @@ internal import WorkQueue
 
 /// The queue that `declare --recreate` should leave behind, and the messages that all steps of the change share.
 struct RecreatePlan {
+  static let countRecipe: String = "'Count before you delete' in docs/production.md"
   static let policyAdvice: String = "rabbitmqctl's list_policies or list_operator_policies shows its policies"
 
-  private(set) var settings: Settings
+  let settings: Settings
   let name: String
   let address: Address
+  /// The broker's version, which is nil if the broker is not RabbitMQ.
+  let version: BrokerVersion?
+  let request: WorkQueueRequest
+  /// The type of the new queue; if `declaration` leaves that to the broker, `RecreateChecks` finds it out.
+  var newType: QueueType?
+  /// What the broker reveals of the existing queue, if that differs from `declaration`.
+  var oldQueue: Queue?
+
+  init(settings: Settings, name: String, on connection: Connection) throws(Failure) {
+    self.settings = settings
+    self.name = name
+    address = connection.address
+    version = BrokerVersion(serverVersion: connection.serverVersion)
+    request = try Declare(settings: settings).request(named: name)
+    newType = declaration.arguments.queueType
+  }
 
   var console: Console { settings.output.console }
   var declare: Declare { Declare(settings: settings) }
   /// The queue in which the tasks wait during the change.
   var temporaryName: String { RelatedQueueNames(of: name).conversionQueue }
-  var declaration: Queue {
-    guard let queue = settings.declare.queue.declaration(named: name) else {
-      preconditionFailure("--recreate needs --type, which is a property")
-    }
+  /// The queue that the same options would create without `--recreate`.
+  var declaration: Queue { request.newDeclaration(on: version) }
+  /// `declaration`, with the type quorum also if that is the virtual host's default.
+  var typedDeclaration: Queue {
+    var queue: Queue = declaration
+    if newType == .quorum { queue.arguments.queueType = .quorum }
     return queue
   }
   /// The command line of this process, as a command to suggest.
@@ -25,34 +44,37 @@ struct RecreatePlan {
       separator: " ")
   }
 
-  /// Gives a failed queue the arguments with which a worker would create it, unless the options set them.
-  mutating func addFailedQueueArguments(for version: BrokerVersion?) {
-    let arguments: FieldTable = declaration.arguments
-    guard RelatedQueueNames.isFailedQueue(name), arguments.queueType == .quorum else { return }
-    var usualArguments: FieldTable = QueueSetup.failedQueueDeclaration(name, version: version).arguments
-    // `WorkQueueRequest` adds this argument to a new queue, and accepts an existing queue without it.
-    usualArguments["x-overflow"] = nil
-    settings.declare.queue.extraArguments += usualArguments.entries.filter { arguments[$0.name] == nil }
-  }
-
-  /// Sends `queue.declare`, and returns false if the queue exists with properties that the options do not accept.
+  /// Sends `queue.declare`, and returns false if the queue exists with other properties.
   func declareUnlessDifferent(on connection: Connection) throws -> Bool {
-    let request: WorkQueueRequest = settings.declare.queue.request(named: name, preferredType: nil)
-    for declaration in request.acceptedDeclarations(
-      on: BrokerVersion(serverVersion: connection.serverVersion))
-    {
-      do throws(AMQPError) {
-        try connection.perform(.declare(declaration))
-        return true
-      } catch {
-        guard !error.isTransient else { throw error }
-        guard error.mismatch != nil else { throw Failure(declareError: error, at: address.location) }
-      }
+    do throws(AMQPError) {
+      try connection.perform(.declare(declaration))
+    } catch {
+      guard !error.isTransient else { throw error }
+      guard error.mismatch != nil else { throw Failure(declareError: error, at: address.location) }
+      return false
     }
-    return false
+    // With `relaxed_checks_on_redeclaration`, a quorum queue accepts the declaration of a classic queue.
+    guard declaration.arguments.queueType == .classic else { return true }
+    return try connection.revealedType(ofQueue: name) != .quorum
   }
 
   // MARK: Messages
+
+  /// What the new queue will be, such as "the default queue with --dead-letter".
+  var newQueueDescription: String {
+    let isDefaultQueue: Bool =
+      request.choosesDefaultQueue(on: version) && !RelatedQueueNames.isFailedQueue(name)
+    let kind: String =
+      isDefaultQueue ? "the default queue, of the type quorum," : "a \((newType ?? .classic).rawValue) queue"
+    let queue: Queue = request.queue
+    var options: [String] =
+      (queue.isDurable ? [] : ["--transient"]) + (queue.isAutoDelete ? ["--auto-delete"] : [])
+    for argument in queue.arguments.entries where argument.name != "x-queue-type" {
+      let option: String = QueueSettings.option(for: argument.name) ?? argument.name
+      if !options.contains(option) { options.append(option) }
+    }
+    return "\(kind) with \(options.isEmpty ? "no further properties" : options.joined(separator: " "))"
+  }
 
   func refusal(_ status: ExitStatus, _ reason: String) -> Failure {
     Failure(status, message: "\(address.location): cannot recreate queue '\(name)': \(reason)")
@@ -63,6 +85,18 @@ struct RecreatePlan {
     return refusal(
       .temporaryFailure,
       "'\(queue)' is in use (stop other programs' consumers, and pause the workers: \(pause) -- \(commandLine))"
+    )
+  }
+
+  func refusal(forRefilledQueue queue: String) -> Failure {
+    refusal(.temporaryFailure, "'\(queue)' does not stay empty and unused (stop its publishers and workers)")
+  }
+
+  func refusal(forDelayedRetriesIn queue: String) -> Failure {
+    refusal(
+      .configuration,
+      "'\(queue)' does not return a requeued message at once, so it can hide tasks (remove its policy's keys that delay "
+        + "or drop such messages, usually delayed-retry-*, and wait until no task is hidden; see \(Self.countRecipe))"
     )
   }
 

@@ -101,8 +101,7 @@ import WorkQueue
 
   @Test(
     arguments: [
-      (["--retry-delay", "1s"], "add --type quorum"),
-      (["--retry-delay", "1s", "--type", "classic"], "add --type quorum"),
+      (["--retry-delay", "1s", "--type", "classic"], "leave out --type"),
       (["--retry-max-delay", "1s", "--type", "quorum"], "--retry-max-delay needs --retry-delay"),
     ])
   func `declare refuses retry delays that are unsupported or incomplete`(options: [String], reason: String) {

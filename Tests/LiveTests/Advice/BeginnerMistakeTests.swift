@@ -211,10 +211,12 @@ import Testing
     #expect(tasks == ["urgent"] + (1...100).map(String.init))
   }
 
-  @Test func `the note on priorities has no command for a quorum queue`() throws {
+  @Test func `the note on priorities offers a classic queue only if the quorum queue has no priorities`()
+    throws
+  {
     let note = try OwnVirtualHost().sh("WORKQ_QUEUE_TYPE=quorum workq publish -q q --priority 3 x").error
-    #expect(note.contains(/--priority .* in the quorum queue 'q'/), "\(note)")
-    #expect(!note.contains("workq declare"), "\(note)")
+    #expect(note.contains(/--priority .* 'q'/), "\(note)")
+    try expect(note.contains("workq declare"), equals: Broker.shared.version < RabbitMQVersion(4, 0))
   }
 
   // MARK: Working

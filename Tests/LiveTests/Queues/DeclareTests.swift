@@ -100,7 +100,8 @@ import WorkQueue
     let result = try declare("--max-length", "6", queue)
     #expect(result.status == 78)
     #expect(result.output == "")
-    let advice = "its --max-length is \(value) (to change a classic queue, add --type and --recreate; "
+    let advice =
+      "its --max-length is \(value) (to change it, add --recreate"
     #expect(result.error.contains(advice), "\(result.error)")
     #expect(result.error.hasSuffix("; to use it as it is: workq declare \(queue))\n"), "\(result.error)")
   }

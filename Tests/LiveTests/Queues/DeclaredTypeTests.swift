@@ -22,6 +22,8 @@ import Testing
     try host.sh("workq declare q --type classic")
     let result = try host.workq("declare", "q", "--type", "quorum").run()
     #expect(result.status == 78)
-    #expect(result.error.contains("(to change a classic queue, add --recreate; "))
+    #expect(result.error.contains("(to change it, add --recreate; "))
+    let untyped = try host.workq("declare", "q", "--dead-letter").run().error
+    #expect(untyped.contains("add --recreate, and to keep its type, --type classic; "), "\(untyped)")
   }
 }

@@ -1,12 +1,20 @@
 import TestSupport
 import Testing
 
-/// A queue for a test of `declare --recreate`, which has numbered tasks and is classic at first.
+/// A queue for a test of `declare --recreate`, which has numbered tasks and is classic at first, unless a test says otherwise.
 struct RecreateFixture {
   let queue = freshQueue()
   let tasks: [String]
   var temporary: String { "\(queue).converting" }
 
+  /// Options for a quorum queue that differs from the one that `recreate(_:)` asks for.
+  static let quorumOptions = [
+    "--type", "quorum", "--delivery-limit", "1000000000", "--overflow", "reject-publish",
+  ]
+  /// The options of an old queue of each type.
+  static let oldQueues = [[], quorumOptions]
+
+  /// A `--type` in `options` wins.
   init(taskCount: Int = 20, options: [String] = []) throws {
     tasks = (0..<taskCount).map { String($0 + 1) }
     try Program.workq(["declare", queue, "--type", "classic"] + options).succeed()

@@ -5,7 +5,6 @@ import Testing
 /// Tests what `declare --recreate` refuses, before any task moves.
 @Suite(.live) struct RecreateRefusalTests {
   @Test(arguments: [
-    (line: "$q --recreate --force", status: 64, reason: "--type"),
     (line: "--type quorum --recreate --force --dead-letter $q", status: 64, reason: "exactly one queue"),
     (line: "$q other --type quorum --recreate --force", status: 64, reason: "exactly one queue"),
     (line: "$q --type quorum --force", status: 64, reason: "--recreate"),
@@ -53,13 +52,56 @@ import Testing
     try fixture.expectIntact(as: "classic")
   }
 
-  @Test(.everyVersion) func `a quorum queue is not deleted, and the message names the other ways`() throws {
-    let fixture = try RecreateFixture()
-    try fixture.recreate().succeed()
-    let result = try fixture.recreate(["--dead-letter"]).run()
-    #expect(result.status == 78)
-    #expect(result.error.contains("policy, or see 'Change a quorum queue'"), "\(result.error)")
+  @Test(
+    .everyVersion,
+    arguments: ["workq declare $q --max-priority 5", "WORKQ_QUEUE_TYPE=classic workq declare $q"])
+  func `a quorum queue becomes classic only with --type classic`(line: String) throws {
+    let fixture = try RecreateFixture(options: RecreateFixture.quorumOptions)
+    let result = try fixture.sh("\(line) --recreate --force || echo $?")
+    #expect(result.output == "78\n")
+    #expect(result.error.contains("add --type classic"), "\(result.error)")
+    try expect(Broker.shared.queueTypes()[fixture.queue], equals: "quorum")
+    try fixture.sh("\(line) --recreate --force --type classic")
+    try fixture.expectIntact(as: "classic")
+  }
+
+  @Test(.everyVersion) func `a refused change leaves a quorum queue's tasks untouched`() throws {
+    let fixture = try RecreateFixture(options: RecreateFixture.quorumOptions)
+    try expect(fixture.recreate(["--message-ttl", "1h"]).run().status, equals: 78)
     try fixture.expectIntact(as: "quorum")
+  }
+
+  @Test(.everyVersion) func `a task that another client holds keeps a quorum queue from being deleted`()
+    throws
+  {
+    let fixture = try RecreateFixture(options: RecreateFixture.quorumOptions)
+    let script = """
+      import signal, sys, pika
+      channel = pika.BlockingConnection(pika.URLParameters(sys.argv[1])).channel()
+      channel.basic_get(sys.argv[2])
+      print("holding", flush=True)
+      signal.pause()
+      """
+    let holder = try Program("/usr/bin/python3", ["-c", script, Broker.shared.url, fixture.queue]).start()
+    try holder.waitForOutput("holding")
+    try expect(fixture.recreate().run().status, equals: 75)
+    holder.signal(SIGKILL)
+    try expectWaiting(in: fixture.queue, equals: 20)
+  }
+
+  @Test(.everyVersion) func `a queue that can keep dead letters out of sight is not replaced`() throws {
+    let strategy = ["--dead-letter", "--arg", "x-dead-letter-strategy=at-least-once"]
+    let fixture = try RecreateFixture(options: RecreateFixture.quorumOptions + strategy)
+    let result = try fixture.recreate().run()
+    #expect(result.status == 78)
+    #expect(result.error.contains("x-dead-letter-strategy"), "\(result.error)")
+    try fixture.expectIntact(as: "quorum")
+  }
+
+  @Test(.everyVersion) func `a stream is not replaced`() throws {
+    let fixture = try RecreateFixture(taskCount: 1, options: ["--type", "stream"])
+    try expect(fixture.recreate().run().status, equals: 78)
+    try expect(Broker.shared.queueTypes()[fixture.queue], equals: "stream")
   }
 
   @Test(arguments: ["", ".failed"])
@@ -143,8 +185,9 @@ import Testing
     try fixture.expectIntact(as: "classic")
   }
 
-  @Test func `a worker that starts during the question keeps the queue from being deleted`() throws {
-    let fixture = try RecreateFixture()
+  @Test(arguments: RecreateFixture.oldQueues)
+  func `a worker that starts during the question keeps the queue from being deleted`(old: [String]) throws {
+    let fixture = try RecreateFixture(options: old)
     let run = try Program.workq("declare", fixture.queue, "--type", "quorum", "--recreate").inTerminal()
       .start()
     try run.waitForOutput("[y/N]")
@@ -156,6 +199,7 @@ import Testing
     worker.signal(SIGTERM)
     _ = try worker.end()
     try expectWaiting(in: fixture.queue, equals: 20)
-    try fixture.expectIntact(as: "classic")
+    guard !old.isEmpty else { return try fixture.expectIntact(as: "classic") }
+    try expect(Broker.shared.arguments(ofQueue: fixture.queue).contains("x-overflow"), equals: true)
   }
 }

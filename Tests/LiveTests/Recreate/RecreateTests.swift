@@ -4,11 +4,13 @@ import Testing
 
 /// Tests the changes that `declare --recreate` makes.
 @Suite(.live) struct RecreateTests {
-  @Test(.everyVersion, arguments: ["quorum", "classic"])
-  func `a classic queue gets new properties, keeps its tasks in order, and is then left alone`(type: String)
+  @Test(.everyVersion, arguments: RecreateFixture.oldQueues, ["quorum", "classic"])
+  func `a queue gets new properties, keeps its tasks in order, and is then left alone`(
+    old: [String], type: String
+  )
     throws
   {
-    let fixture = try RecreateFixture(taskCount: 2500)
+    let fixture = try RecreateFixture(taskCount: 2500, options: old)
     let recreate = fixture.recreate(["--type", type, "--dead-letter"])
     try expect(recreate.succeed().output, equals: "\(fixture.queue): recreated, 2500 waiting, 0 consumers\n")
     try expect(recreate.succeed().output, equals: "\(fixture.queue): unchanged, 2500 waiting, 0 consumers\n")
@@ -94,9 +96,9 @@ import Testing
     try fixture.expectIntact(as: "quorum")
   }
 
-  @Test(.slow, .everyVersion, arguments: [SIGKILL, SIGTERM])
-  func `a signal during either move loses no task`(signal: Int32) throws {
-    let fixture = try RecreateFixture(taskCount: 5000)
+  @Test(.slow, .everyVersion, arguments: [SIGKILL, SIGTERM], RecreateFixture.oldQueues)
+  func `a signal during either move loses no task`(signal: Int32, old: [String]) throws {
+    let fixture = try RecreateFixture(taskCount: 5000, options: old)
     for source in [fixture.queue, fixture.temporary] {
       let run = try fixture.recreate().start()
       try waitUntil("tasks leave '\(source)'") {
@@ -112,8 +114,9 @@ import Testing
     try expect(Set(drain(fixture.queue).map(\.text)), equals: Set(fixture.tasks))
   }
 
-  @Test(.everyVersion) func `the tasks move back if a publisher keeps the queue from being deleted`() throws {
-    let fixture = try RecreateFixture()
+  @Test(.everyVersion, arguments: RecreateFixture.oldQueues)
+  func `the tasks move back if a publisher keeps the queue from being deleted`(old: [String]) throws {
+    let fixture = try RecreateFixture(options: old)
     let publisher = try shell(
       #"while echo new; do sleep 0.05; done | "$0" publish --lines -q "$1""#, fixture.queue
     ).start()
@@ -125,7 +128,7 @@ import Testing
       result.error.contains(
         "; the tasks are in '\(fixture.queue)' (to finish, correct that, and run: workq declare"),
       "\(result.error)")
-    #expect(result.error.contains("no retries or delayed tasks become due"), "\(result.error)")
+    #expect(result.error.contains("stop its publishers"), "\(result.error)")
     try expect(exists(fixture.temporary), equals: false)
     let tasks = try fixture.sh("workq peek $q --count all --json | jq -r .body | grep -v new").outputLines
     #expect(tasks == fixture.tasks)

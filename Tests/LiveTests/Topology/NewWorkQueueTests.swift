@@ -92,7 +92,7 @@ import Testing
     let result = try host.sh(
       """
       workq publish -q q --quiet a
-      workq declare q --durable; workq declare q --type quorum; workq declare q --type quorum --recreate --force
+      workq declare q --durable; workq declare q --type quorum; workq declare q --recreate --force
       """)
     let counts = "1 waiting, 0 consumers"
     #expect(result.outputLines == ["q: \(counts)", "q: \(counts)", "q: unchanged, \(counts)"])
@@ -100,8 +100,18 @@ import Testing
       let refusal = try host.workq("declare", "q", option, value).run()
       #expect(refusal.status == 78)
       #expect(refusal.error.contains("its \(option) is "), "\(refusal.error)")
-      #expect(refusal.error.contains("(to change it, see 'Change a quorum queue' "), "\(refusal.error)")
+      #expect(refusal.error.contains("(to change it, add --recreate; "), "\(refusal.error)")
     }
+  }
+
+  @Test(.enabled(if: try isQuorum(), "RabbitMQ 3.13 came with the default queue"))
+  func `--type quorum says at a terminal that the default queue cannot be shared`() throws {
+    try host.sh("workq declare q; workq declare plain --type quorum; workq declare q.failed")
+    let declare = host.workq("declare", "q", "plain", "q.failed", "--type", "quorum")
+    try expect(declare.succeed().error, equals: "")
+    let output = try declare.inTerminal().succeed().output
+    #expect(output.contains(/'q' .* other clients cannot declare it .*add --recreate/), "\(output)")
+    #expect(output.ranges(of: "--recreate").count == 1)
   }
 
   @Test(arguments: [
@@ -131,7 +141,7 @@ import Testing
       #expect(low.hasSuffix("does not make a task urgent in the quorum queue 'low' (use 5 or more)\n"))
       try expect(high, equals: "workq: \(Broker.shared.reportOfNewQueue("high"))\n")
     } else {
-      for error in [low, high] { #expect(error.hasSuffix("'Change a quorum queue' in docs/recipes.md)\n")) }
+      for error in [low, high] { #expect(error.contains("--type classic --max-priority 10 --recreate")) }
     }
   }
 

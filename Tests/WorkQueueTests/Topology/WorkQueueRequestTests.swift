@@ -70,9 +70,12 @@ import Testing
 
   @Test(arguments: [version, BrokerVersion(major: 4, minor: 0)])
   func `a failed queue of the type quorum is the one that a worker would create`(version: BrokerVersion) {
-    let request = WorkQueueRequest(Queue(name: "q.failed", type: .quorum), preferredType: nil)
-    #expect(
-      request.newDeclaration(on: version) == QueueSetup.failedQueueDeclaration("q.failed", version: version))
+    for type in [QueueType.quorum, nil] {
+      let request = WorkQueueRequest(Queue(name: "q.failed", type: type), preferredType: nil)
+      #expect(
+        request.newDeclaration(on: version) == QueueSetup.failedQueueDeclaration("q.failed", version: version)
+      )
+    }
   }
 
   @Test(arguments: [nil, QueueType.quorum])

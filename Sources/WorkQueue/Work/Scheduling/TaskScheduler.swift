@@ -13,6 +13,8 @@ final class TaskScheduler {
     case redeliveryOfOwnTask
     /// The redelivery of a task that another worker runs, or may run.
     case redeliveryOfOtherTask
+    /// A message that a `DeletionProbe` has left behind, which is acked without a run.
+    case probe
   }
 
   /// A worker that has run a task for this long, or has finished no short task for this long, expects redeliveries to be claimed.
@@ -104,6 +106,10 @@ final class TaskScheduler {
 
     let task = HeldTask(delivery, from: queue, at: environment.timer.currentTime())
     tasks.add(task)
+    guard !delivery.message.isDeletionProbe else {
+      tasks.settle(task, as: .ack)
+      return .probe
+    }
     let wasDelivered: Bool = task.history.wasDeliveredBefore
     if !wasDelivered { queue.claimWait.recordFirstDelivery() }
     guard wasDelivered,

@@ -192,7 +192,11 @@ import Testing
     let result = try worker(queue, ["--retry-by", "broker", "--drain"], script: "exit 1")
       .creatingClassicQueues().run()
     #expect(result.status == 78)
-    let options = "--type quorum --delivery-limit 1000000000 --overflow reject-publish --retry-delay 10s"
-    #expect(result.error.contains("(workq declare \(queue) \(options))"), "\(result.error)")
+    let advice = "declare --retry-delay 10s \(exists ? "--recreate " : "")\(queue)"
+    #expect(result.error.contains("(workq \(advice))"), "\(result.error)")
+    try Program.workq(advice.split(separator: " ").map(String.init) + (exists ? ["--force"] : [])).succeed()
+    let arguments = try Broker.shared.arguments(ofQueue: queue)
+    #expect(arguments.contains("x-delayed-retry-min"), "\(arguments)")
+    #expect(arguments.contains("1000000000"), "\(arguments)")
   }
 }

@@ -124,7 +124,8 @@ import Testing
     try publish(["bad"], to: "q", at: host.broker)
     _ = try drain().run()
     let result = try host.workq("declare", "q.failed", "--durable").run()
-    #expect(result.error.contains("add --type quorum"), "\(result.error)")
+    let needsType = try Broker.shared.defaultWorkQueueType != "quorum"
+    #expect(needsType ? result.error.contains("add --type quorum") : result.status == 0, "\(result.error)")
     try host.workq("declare", "q.failed", "--durable", "--type", "quorum").succeed()
   }
 
@@ -147,12 +148,17 @@ import Testing
     try host.sh(declare)
   }
 
-  @Test(.everyVersion) func `declare --recreate leaves the failed queue of an earlier release as it is`()
+  @Test(.everyVersion) func `declare --recreate gives the failed queue of an earlier release its safeguard`()
     throws
   {
     let limit = try Broker.shared.version >= RabbitMQVersion(4, 0) ? #","x-delivery-limit":-1"# : ""
     try Peer.declare("q.failed", #"{"x-queue-type":"quorum"\#(limit)}"#, at: host.broker)
-    let result = try host.sh("workq declare q.failed --type quorum --recreate --force")
-    #expect(result.output.contains("unchanged"), "\(result.output)")
+    let recreate = "workq declare q.failed --type quorum --recreate --force"
+    let result = try host.sh("workq publish -q q.failed a; \(recreate); \(recreate)")
+    let counts = "1 waiting, 0 consumers"
+    #expect(
+      result.outputLines.suffix(2) == ["q.failed: recreated, \(counts)", "q.failed: unchanged, \(counts)"])
+    let arguments = #"{"x-queue-type":"quorum","x-overflow":"reject-publish"\#(limit)}"#
+    try Peer.declare("q.failed", arguments, at: host.broker)
   }
 }
