@@ -1,4 +1,4 @@
-"""What `workq retry` and `workq peek` are measured at."""
+"""What `workq retry`, `workq peek` and `workq declare --recreate` are measured at."""
 
 import time
 from collections.abc import Callable
@@ -12,6 +12,7 @@ def contests(scaled: Callable[[int], int]) -> dict[str, Callable[[], Contest]]:
     return {
         "choose": lambda: choosing(scaled(4_000) * 10),
         "search": lambda: searching(scaled(100_000)),
+        "recreate": lambda: recreating(scaled(100_000)),
         "list": lambda: listing(scaled(100) * 10, scaled(100_000) * 10),  # last, because its tasks stay in the broker
     }
 
@@ -35,6 +36,30 @@ def choosing(count: int) -> Contest:
     return Contest(
         {"tenth": rate(count // 10, "--grep", "0x"), "all": rate(count)},
         [Claim(what, "tenth", "all", at_least=1, unit="/s")],
+        times=0.5,
+        warms_up=False,
+    )
+
+
+def recreating(count: int) -> Contest:
+    """The time of a change of the default queue, beside that of the two moves which it needs."""
+    queue, other = Queue("recreate"), Queue("recreate-other")
+
+    def milliseconds(*commands: list[str]) -> Callable[[], float]:
+        def turn() -> float:
+            queue.fill(count)
+            seconds = sum(run(command).seconds for command in commands)
+            queue.has(count)
+            return seconds * 1000
+
+        return turn
+
+    return Contest(
+        {
+            "recreate": milliseconds(workq("declare", queue.name, "--dead-letter", "--recreate", "--force")),
+            "moves": milliseconds(workq("move", queue.name, other.name), workq("move", other.name, queue.name)),
+        },
+        [Claim(f"declare --recreate with {count:,} tasks / move there and back", "recreate", "moves", at_most=2)],
         times=0.5,
         warms_up=False,
     )
