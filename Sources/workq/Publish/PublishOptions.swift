@@ -150,7 +150,7 @@ extension Publish {
           summary: "Priority from 0 to 255, in a queue with priorities",
           details: """
             A quorum queue has priorities from RabbitMQ 4 on. Give urgent tasks 5 or more there; see QUORUM QUEUES \
-            in workq-queues(7). To give a classic queue priorities, create it with `workq declare --max-priority`.
+            in workq-queues(7). For a classic queue with priorities, use `workq declare --type classic --max-priority`.
             """,
           apply: OptionValue.integer(in: 0...UInt8.max) { $0.publish.properties.priority = $1 }),
         .value(

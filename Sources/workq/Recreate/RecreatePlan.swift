@@ -53,8 +53,9 @@ struct RecreatePlan {
       guard error.mismatch != nil else { throw Failure(declareError: error, at: address.location) }
       return false
     }
-    // With `relaxed_checks_on_redeclaration`, a quorum queue accepts the declaration of a classic queue.
-    guard declaration.arguments.queueType == .classic else { return true }
+    // A quorum queue does not compare `x-max-priority`, nor the type with `relaxed_checks_on_redeclaration`.
+    let arguments: FieldTable = declaration.arguments
+    guard arguments.queueType == .classic || arguments["x-max-priority"] != nil else { return true }
     return try connection.revealedType(ofQueue: name) != .quorum
   }
 

@@ -98,6 +98,14 @@ import Testing
     try fixture.expectIntact(as: "quorum")
   }
 
+  @Test(.everyVersion) func `a quorum queue does not pass for one with --max-priority`() throws {
+    let fixture = try RecreateFixture(options: ["--type", "quorum"])
+    let result = try fixture.recreate(["--max-priority", "3"]).run()
+    #expect(result.status == 78)
+    #expect(result.error.contains("use --type classic"), "\(result.error)")
+    try fixture.expectIntact(as: "quorum")
+  }
+
   @Test(.everyVersion) func `a stream is not replaced`() throws {
     let fixture = try RecreateFixture(taskCount: 1, options: ["--type", "stream"])
     try expect(fixture.recreate().run().status, equals: 78)
