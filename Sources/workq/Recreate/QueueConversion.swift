@@ -5,8 +5,8 @@ internal import WorkQueue
 
 /// Moves a queue's tasks to `QUEUE.converting`, replaces the queue, and moves the tasks back.
 ///
-/// Each task is in one of the two queues at all times, and `EmptyQueueDeleter` deletes a queue only when it is empty. So the same command can
-/// continue from any state, and nothing records how far a run has come.
+/// Each task is in one of the two queues at all times, and `EmptyQueueDeleter` deletes a queue only when it is empty. So the same
+/// command can continue from any state, and nothing records how far a run has come.
 final class QueueConversion {
   /// The limit for the moves from one queue; the later moves fetch the tasks that have arrived meanwhile.
   private static let maxMoveCount: Int = 3
