@@ -55,6 +55,12 @@ import Testing
   /// would wait behind them for up to half a minute.
   private static let plainBroker = Result { try Broker.start() }
 
+  /// The broker of the runs with TLS.
+  ///
+  /// The runs of a test also begin dozens of TLS handshakes at once. On the shared broker with TLS, the login of another
+  /// test would wait behind them for longer than the default of `--connect-timeout`.
+  private static let tlsBroker = Result { try TLSBroker.start() }
+
   /// One run of a command, with its own proxy and its own queues: Q has three tasks, and R exists if it is named.
   private final class Run {
     let proxy: FaultProxy
@@ -64,6 +70,9 @@ import Testing
     private let command: Command
     private let wire: Wire
     private let broker: Broker
+    /// The URL and the port at which the broker is reached without the proxy.
+    private let directURL: String
+    private let directPort: Int
 
     private init(_ command: Command, _ wire: Wire, _ queue: String, _ broker: Broker, point: String) throws {
       self.command = command
@@ -71,12 +80,14 @@ import Testing
       self.queue = queue
       self.broker = broker
       self.point = point
-      proxy = try FaultProxy(toPort: wire == .plain ? broker.port : URL(string: TLSBroker.url())?.port ?? 0)
+      directURL = try wire == .plain ? broker.url : TLSBroker.url(of: broker)
+      directPort = try #require(URL(string: directURL)?.port)
+      proxy = try FaultProxy(toPort: directPort)
     }
 
     /// Makes the runs for these points, with all their queues.
     static func make(_ command: Command, _ wire: Wire, at points: [String]) throws -> [Run] {
-      let broker = try wire == .plain ? plainBroker.get() : TLSBroker.shared.get()
+      let broker = try wire == .plain ? plainBroker.get() : tlsBroker.get()
       let queues = points.map { _ in freshQueue("frozen") }
       try Peer.fill(queues, with: ["a", "b", "c"], at: broker)
       if command.arguments.contains("R") { try Peer.fill(queues.map { "\($0)-2" }, with: [], at: broker) }
@@ -100,10 +111,8 @@ import Testing
       if arguments[0] == "publish" {
         arguments.insert(contentsOf: ["--confirm-timeout", isPatient ? "2m" : "6s"], at: 1)
       }
-      let direct = try wire == .plain ? broker.url : TLSBroker.url()
-      let port = try #require(URL(string: direct)?.port)
-      let silent = direct.replacing(":\(port)", with: ":\(proxy.port)")
-      let url = failsOver ? "\(silent),\(direct)" : silent
+      let silent = directURL.replacing(":\(directPort)", with: ":\(proxy.port)")
+      let url = failsOver ? "\(silent),\(directURL)" : silent
       var program = try wire == .plain ? Program.workq(arguments) : TLSBroker.workq(arguments, url: url)
       program.environment["AMQP_URL"] = url
       return try program.start(input: command.input.map { Array($0.utf8) })

@@ -24,9 +24,10 @@ final class Certificates: Sendable {
 enum TLSBroker {
   static let shared = Result { try start() }
 
-  /// The broker's amqps URL.
-  static func url(host: String = "localhost", _ query: String = "") throws -> String {
-    let broker = try shared.get()
+  /// Returns the amqps URL of `broker`, or of the shared broker if `broker` is nil.
+  static func url(of broker: Broker? = nil, host: String = "localhost", _ query: String = "") throws -> String
+  {
+    let broker = try broker ?? shared.get()
     let ports = try String(contentsOfFile: "\(broker.directory)/ports", encoding: .utf8).split(separator: " ")
     let port = ports[3].trimmingCharacters(in: .whitespacesAndNewlines)
     return "amqps://\(host):\(port)\(query)"
@@ -40,7 +41,8 @@ enum TLSBroker {
     return program
   }
 
-  private static func start() throws -> Broker {
+  /// Starts another broker with TLS, for tests that would keep the shared broker from answering others in time.
+  static func start() throws -> Broker {
     let certificates = try Certificates.shared.get()
     let broker = try Broker.start { directory in
       try "[rabbitmq_auth_mechanism_ssl].".write(
