@@ -43,4 +43,46 @@ import Testing
     try expect(broker.queueTypes()[queue], equals: "classic")
     try expect(Set(drain(queue, at: broker).map(\.text)), equals: Set(Self.tasks))
   }
+
+  /// The broker could still carry out the deletion, and would then delete the tasks that have moved back.
+  @Test(.everyVersion, .long) func `the tasks do not move back after a deletion without a response`() throws {
+    let queue = try quorumQueue(with: ["a", "b"])
+    let proxy = try FaultProxy(to: .shared)
+    defer { proxy.stop() }
+    let name = [UInt8(queue.utf8.count)] + Array(queue.utf8)
+    let deletion = [0, 50, 0, 40, 0, 0] + name + [0]
+    let purgeWithoutResponse = [0, 50, 0, 30, 0, 0] + name + [1]
+    proxy.replaceInRequests(deletion, by: purgeWithoutResponse)
+    let result = try makeClassic(queue, "--url", proxy.url(of: .shared)).run()
+    #expect(result.status == 75, "\(result.error)")
+    #expect(result.error.contains("tasks may wait in '\(queue).converting'"), "\(result.error)")
+    try expectWaiting(in: "\(queue).converting", equals: 2)
+
+    try makeClassic(queue).succeed()
+    try expect(drain(queue).map(\.text), equals: ["a", "b"])
+  }
+
+  /// A quorum queue without a leader reports no tasks and no consumers, whatever it has.
+  @Test(.everyVersion) func `a queue is not deleted while its count omits the probe's consumer`() throws {
+    let queue = try quorumQueue(with: [])
+    let proxy = try FaultProxy(to: .shared)
+    defer { proxy.stop() }
+    let declareOKWithoutTasks = [0, 50, 0, 11, UInt8(queue.utf8.count)] + Array(queue.utf8) + [0, 0, 0, 0]
+    proxy.replaceInAnswers(declareOKWithoutTasks + [0, 0, 0, 1], by: declareOKWithoutTasks + [0, 0, 0, 0])
+    let result = try makeClassic(queue, "--url", proxy.url(of: .shared)).run()
+    #expect(result.status == 75, "\(result.error)")
+    #expect(result.error.contains("the broker cannot count its tasks"), "\(result.error)")
+    try expect(Broker.shared.queueTypes()[queue], equals: "quorum")
+  }
+
+  private func quorumQueue(with tasks: [String]) throws -> String {
+    let queue = freshQueue()
+    try Program.workq("declare", queue, "--type", "quorum").succeed()
+    if !tasks.isEmpty { try publish(tasks, to: queue) }
+    return queue
+  }
+
+  private func makeClassic(_ queue: String, _ options: String...) -> Program {
+    Program.workq(["declare", queue, "--type", "classic", "--recreate", "--force"] + options)
+  }
 }
