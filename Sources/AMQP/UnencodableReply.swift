@@ -31,3 +31,11 @@ struct UnencodableReply {
     cause = "RabbitMQ cannot encode a reply that names \(subject) (\(remedy))"
   }
 }
+
+extension Connection {
+  /// Returns whether a refusal that names the queue may be an `UnencodableReply`, and so may close this connection.
+  package func risksUnencodableReply(aboutQueue queue: String) -> Bool {
+    guard let version = BrokerVersion(serverVersion: serverVersion) else { return false }
+    return UnencodableReply(aboutQueue: queue, in: address.vhost, on: version) != nil
+  }
+}

@@ -58,6 +58,47 @@ extension Trait where Self == ConditionTrait {
     return "target"
   }
 
+  @Test(arguments: [52, 80], ["", "--type quorum", "--type classic"])
+  func `readers work although a refusal cannot name the queue`(letterCount: Int, options: String) throws {
+    let queue = String(longName.prefix(letterCount))
+    let result = try host.sh(
+      """
+      workq declare \(queue) \(options) --quiet; workq declare target --quiet; seq 4 | workq publish --lines -q \(queue)
+      workq peek \(queue) --count all --json | jq -r .body
+      workq move \(queue) target --dry-run >&2; workq purge \(queue) --grep 1 --dry-run >&2
+      workq purge \(queue) --grep 2 --force >&2; workq move \(queue) target --grep 3 >&2
+      """)
+    #expect(result.outputLines.suffix(4) == ["1", "2", "3", "4"])
+    try expect(drain(queue, at: host.broker).map(\.text).sorted(), equals: ["1", "4"])
+    try expect(drain("target", at: host.broker).map(\.text), equals: ["3"])
+  }
+
+  @Test(arguments: ["--auto-delete", "--type quorum --delivery-limit 0"])
+  func `a name that hides a hazard costs no task, and move rescues the tasks`(options: String) throws {
+    let queue = String(longName.prefix(80))
+    try host.sh("workq declare \(queue) \(options); seq 3 | workq publish --lines -q \(queue)")
+    let isRefused = try options != "--auto-delete" && Broker.shared.version < RabbitMQVersion(4, 3)
+    // RabbitMQ 3.10 shortens its refusal instead, which hides the limit as a policy would.
+    if try !isRefused || Broker.shared.version >= RabbitMQVersion(3, 12) {
+      let result = try host.workq("peek", queue, "--count", "all").run()
+      #expect(result.status == (isRefused ? 69 : 0), "\(result.error)")
+    }
+    try host.workq("move", queue, emptyTarget(), "--count", "1").succeed()
+    try host.workq("move", queue, "target").succeed()
+    try expect(drain("target", at: host.broker).map(\.text), equals: ["1", "2", "3"])
+  }
+
+  @Test(
+    .enabled(
+      if: try Broker.shared.version >= RabbitMQVersion(4, 0), "RabbitMQ 3 encodes all such names, or none"))
+  func `a change ends although a refusal cannot name its temporary queue`() throws {
+    let queue = String(longName.prefix(48))
+    try fill(queue, type: "classic")
+    try host.workq("declare", queue, "--recreate", "--force").succeed()
+    try expect(Broker.shared.queueTypes(in: host.name)[queue + ".converting"], equals: nil)
+    try expect(drain(queue, at: host.broker).map(\.text), equals: ["1", "2"])
+  }
+
   @Test(.hasEncodingFault, arguments: types) func `commands end, and blame the name`(type: String) throws {
     try fill(longName, type: type)
     for command in [["wait"], ["status"], ["publish", "--lines", "--delay", "1h", "-q"]] {

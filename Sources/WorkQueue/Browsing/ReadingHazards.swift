@@ -5,7 +5,7 @@ struct ReadingHazards {
   /// The delivery limit from which a queue that refuses copies is read, because a warning then precedes any loss.
   private static let minLimitWithoutCopies: Int = 5
 
-  /// Whether the broker would delete the queue when the first consumer of a `QueueScan` ends.
+  /// Whether the broker may delete the queue when the first consumer of a `QueueScan` ends.
   private(set) var isDeletedAfterConsumer: Bool = false
   /// How many requeues a task survives, if the queue has a limit that counts the requeues of a reading.
   private(set) var deliveryLimit: Int?
@@ -13,13 +13,23 @@ struct ReadingHazards {
   private(set) var refusalDetail: String?
 
   /// Probes a queue, unless the answer cannot matter or the queue is a retry, delay or failed queue of workq.
-  init(of name: String, status: Queue.Status, on connection: Connection) throws(AMQPError) {
+  init(for options: QueueBrowser.Options, status: Queue.Status, on connection: Connection) throws(AMQPError) {
+    let name: String = options.source
     let version = BrokerVersion(serverVersion: connection.serverVersion)
     let countsRequeues = version?.countsEveryRequeue == true
     guard !RelatedQueueNames.isRelatedQueue(name), countsRequeues || status.consumerCount == 0 else { return }
-    let queue = try QueueLifetimeProbe.learnDeclaration(
-      of: name, includingArguments: countsRequeues, on: connection
-    ).queue
+    let queue: Queue
+    do throws(AMQPError) {
+      queue = try QueueLifetimeProbe.learnDeclaration(
+        of: name, includingArguments: countsRequeues, on: connection
+      ).queue
+    } catch {
+      // The name hides the properties, so the worst is assumed: auto-delete, and a limit that allows no requeue.
+      guard error.mayBeCausedByName, !countsRequeues || options.takesEveryVisitedTask else { throw error }
+      isDeletedAfterConsumer = status.consumerCount == 0
+      if countsRequeues { deliveryLimit = 0 }
+      return
+    }
     // The broker refuses every declare of a name that it has generated. Only classic queues have such names.
     let mayBeAutoDelete = queue.isAutoDelete || name.hasPrefix("amq.")
     isDeletedAfterConsumer = mayBeAutoDelete && status.consumerCount == 0

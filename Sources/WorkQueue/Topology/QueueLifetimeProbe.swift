@@ -31,7 +31,7 @@ package enum QueueLifetimeProbe {
   /// Returns whether a queue exists with exactly these properties, and never creates the queue.
   ///
   /// - Throws: `accessRefused` without the permission to configure the queue.
-  static func checkExists(_ queue: Queue, on connection: Connection) throws(AMQPError) -> Bool {
+  package static func checkExists(_ queue: Queue, on connection: Connection) throws(AMQPError) -> Bool {
     var probe: Queue = queue
     probe.arguments[invalidArgument] = .text("none")
     do throws(AMQPError) {
@@ -42,12 +42,52 @@ package enum QueueLifetimeProbe {
     }
   }
 
-  /// Learns the declaration of a queue, by adopting the value that each refusal names and declaring the queue again.
+  /// Learns the declaration of a queue.
+  ///
+  /// The broker closes a connection on which it cannot encode a refusal (`UnencodableReply`), which would release the
+  /// caller's locks. So a name that may cause this is probed on other connections, unless a limit rules those out.
   ///
   /// - Returns: The properties that were learnt, and whether these are all. A missing permission hides all properties,
   ///   and a long name pushes the values of arguments out of the refusal.
+  /// - Throws: An error that `mayBeCausedByName`, if the name hides the properties of a queue that is not a usual one.
   package static func learnDeclaration(
     of name: String, includingArguments: Bool = true, on connection: Connection
+  ) throws(AMQPError) -> (queue: Queue, isComplete: Bool) {
+    if connection.risksUnencodableReply(aboutQueue: name) {
+      do throws(AMQPError) {
+        let spare: Connection = try .open(to: connection.address, options: connection.options)
+        defer { spare.close() }
+        return try learnFromRefusals(about: name, includingArguments: includingArguments, on: spare)
+      } catch {
+        if error.mayBeCausedByName, let queue = try findUsualDeclaration(of: name, near: connection) {
+          return (queue, true)
+        }
+        guard error.kind == .connectionRefused else { throw error }
+      }
+    }
+    return try learnFromRefusals(about: name, includingArguments: includingArguments, on: connection)
+  }
+
+  /// Returns the declaration of the default queue or of a plain quorum queue if the queue matches it, which needs no refusal.
+  private static func findUsualDeclaration(of name: String, near connection: Connection) throws(AMQPError)
+    -> Queue?
+  {
+    let defaultQueue: Queue = WorkQueueRequest(Queue(name: name), preferredType: nil).defaultQueue
+    for queue in [defaultQueue, Queue(name: name, type: .quorum)] {
+      let spare: Connection = try .open(to: connection.address, options: connection.options)
+      defer { spare.close() }
+      do throws(AMQPError) {
+        if try checkExists(queue, on: spare) { return queue }
+      } catch {
+        guard error.mayBeCausedByName else { throw error }
+      }
+    }
+    return nil
+  }
+
+  /// Adopts the value that each refusal names, and declares the queue again.
+  private static func learnFromRefusals(
+    about name: String, includingArguments: Bool, on connection: Connection
   )
     throws(AMQPError) -> (queue: Queue, isComplete: Bool)
   {

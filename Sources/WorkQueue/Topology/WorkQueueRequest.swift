@@ -62,7 +62,7 @@ package struct WorkQueueRequest {
   }
 
   /// The default queue with the requested properties.
-  private var defaultQueue: Queue {
+  var defaultQueue: Queue {
     var arguments: FieldTable = queue.arguments
     arguments.queueType = .quorum
     // An overfull queue refuses the copies that count a poison message's starts. The broker's own delivery limit then

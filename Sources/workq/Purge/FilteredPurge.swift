@@ -162,8 +162,12 @@ struct FilteredPurge {
     let warning = "tasks of '\(queue)' that its consumers have received are not searched"
     guard !RelatedQueueNames.isRelatedQueue(queue) else { return console.warning(warning) }
     // A pause cancels the consumers, after which the broker may delete a temporary queue.
-    let declaration = try QueueLifetimeProbe.learnDeclaration(of: queue, on: connection)
-    guard declaration.isComplete, !declaration.queue.isTemporary else { return console.warning(warning) }
+    do throws(AMQPError) {
+      let declaration = try QueueLifetimeProbe.learnDeclaration(of: queue, on: connection)
+      guard declaration.isComplete, !declaration.queue.isTemporary else { return console.warning(warning) }
+    } catch  where error.mayBeCausedByName {
+      return console.warning(warning)
+    }
     let pause = settings.connection.suggestedCommand("pause", Quoted.queueArgument(queue))
     console.warning("\(warning) (to keep workers from starting tasks meanwhile: \(pause) -- workq purge ...)")
   }

@@ -48,10 +48,13 @@ struct EmptyQueueDeleter {
 
   /// Deletes `QUEUE.converting`, which can hide tasks if a user or an earlier release has declared it.
   mutating func deleteTemporaryQueue(on connection: Connection) throws {
-    let declaration: Queue =
-      plan.version?.supportsDelayedRetry == true
-      ? try QueueLifetimeProbe.learnDeclaration(of: plan.temporaryName, on: connection).queue
-      : Queue(name: plan.temporaryName)
+    // The usual declaration is tried first, because a name can hide the properties that a refusal would show.
+    var declaration: Queue = UnfinishedConversion.temporaryDeclaration(for: plan.name)
+    if plan.version?.supportsDelayedRetry == true,
+      try !QueueLifetimeProbe.checkExists(declaration, on: connection)
+    {
+      declaration = try QueueLifetimeProbe.learnDeclaration(of: plan.temporaryName, on: connection).queue
+    }
     try deleteUnconditionally(declaration, on: connection, hold: nil)
   }
 
