@@ -15,8 +15,8 @@ package struct JSONParser {
   }
 
   /// A member of an object, with its value as it is written in the text.
-  struct Member {
-    let name: String
+  package struct Member {
+    package let name: String
     let source: ArraySlice<UInt8>
   }
 
@@ -61,7 +61,7 @@ package struct JSONParser {
   /// Parses a text that consists of exactly one object, and returns the members in their order.
   ///
   /// Only the syntax is checked, so `parse(_:)` may still reject the source of a member.
-  static func parseMembers(_ bytes: [UInt8]) throws(Malformed) -> [Member] {
+  package static func parseMembers(_ bytes: [UInt8]) throws(Malformed) -> [Member] {
     var parser = JSONParser(bytes, checksOnlySyntax: true)
     parser.skipWhitespace()
     guard parser.nextByte == UInt8(ascii: "{") else { throw parser.errorAtCurrentIndex }

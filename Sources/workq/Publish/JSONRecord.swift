@@ -11,6 +11,7 @@ struct JSONRecord {
   /// An error in a line, with a reason that is shown to the user.
   struct ParseError: Error, Equatable {
     let reason: String
+    var isAboutUnknownKey: Bool = false
   }
 
   private static let unexpectedArrayReason: String = "an array; write one object per line: jq -c '.[]'"
@@ -41,7 +42,11 @@ struct JSONRecord {
       values["headers"] = .object(headers.filter { !TaskHeaders.isRoutingHeader($0.key) })
       hasSavedDeliveryTime = headers[TaskHeaders.deliveryTime] != nil
     }
-    for (key, value) in values { try apply(key: key, value: value, to: &template) }
+    do throws(ParseError) {
+      for (key, value) in values { try apply(key: key, value: value, to: &template) }
+    } catch {
+      throw firstError(in: line, values: values, template: template) ?? error
+    }
     if values["exchange"] != nil && values["routing-key"] == nil { template.routingKey = "" }
     if values["routing-key"] != nil && values["exchange"] == nil && template.exchange.isEmpty {
       throw ParseError(reason: "its routing_key needs an exchange; to name a queue, use queue")
@@ -136,8 +141,7 @@ struct JSONRecord {
         throw unknownKeyError(
           String(String.UnicodeScalarView(name.unicodeScalars.prefix(maxQuotedKeyLength))))
       }
-      let key = name.replacing("_", with: "-")
-      let previousValue = values.updateValue(value, forKey: key == "header" ? "headers" : key)
+      let previousValue = values.updateValue(value, forKey: normalizedKey(name))
       guard previousValue == nil else { throw ParseError(reason: "it has \(name) twice") }
     }
     // A null body is ignored if the record has the other form of the body.
@@ -151,6 +155,33 @@ struct JSONRecord {
       throw ParseError(reason: "it has both \(key) and \(otherKey)")
     }
     return values
+  }
+
+  private static func normalizedKey(_ name: String) -> String {
+    name == "header" ? "headers" : name.replacing("_", with: "-")
+  }
+
+  /// Returns the error for the first unknown key of a refused line, or else for its first invalid value.
+  ///
+  /// The line is parsed again, because `values` has lost the order and the spelling of the keys.
+  private static func firstError(in line: [UInt8], values: [String: JSONValue], template: TaskTemplate)
+    -> ParseError?
+  {
+    guard let members = try? JSONParser.parseMembers(line) else { return nil }
+    var values: [String: JSONValue] = values
+    var template: TaskTemplate = template
+    var errors: [ParseError] = []
+    for member in members where member.name.utf8.count <= ShortString.maxLength {
+      let key: String = normalizedKey(member.name)
+      guard let value = values.removeValue(forKey: key) else { continue }
+      do throws(ParseError) {
+        try apply(key: key, value: value, to: &template)
+      } catch {
+        if error.isAboutUnknownKey { return unknownKeyError(member.name) }
+        errors.append(error)
+      }
+    }
+    return errors.first
   }
 
   private static func validate(_ template: TaskTemplate) throws(ParseError) {
@@ -237,7 +268,7 @@ struct JSONRecord {
   ///
   /// A header of such a name would not have the property's effect.
   private static func unknownKeyError(_ key: String) -> ParseError {
-    func folded(_ name: String) -> String { name.lowercased().replacing("-", with: "") }
+    func folded(_ name: String) -> String { name.lowercased().filter { $0 != "-" && $0 != "_" } }
     let quotedKey: String = Quoted.bytes(Array(key.prefix(maxQuotedKeyLength).utf8))
     let advice: String
     switch Message.Properties.Property.allCases.first(where: { folded($0.rawValue) == folded(key) }) {
@@ -245,9 +276,11 @@ struct JSONRecord {
     case .deliveryMode: advice = "use persistent, which is true or false"
     case let property?: advice = "use \(property.fieldName)"
     case nil where key == "properties": advice = "put each property beside the body"
-    case nil: return ParseError(reason: "\(quotedKey) is not a property; use headers")
+    case nil: advice = "put it into headers"
     }
-    return ParseError(reason: "\(quotedKey) is not a key of --jsonl; \(advice)")
+    return ParseError(
+      reason: "\(quotedKey) is not a key of --jsonl; \(advice); to keep each record whole, use --lines",
+      isAboutUnknownKey: true)
   }
 
   // MARK: Values

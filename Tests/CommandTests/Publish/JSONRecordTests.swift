@@ -262,24 +262,31 @@ import WorkQueue
     (#""headers": "a=b""#, "headers must be an object"), (#""type": 1"#, "type must be a string"),
     (#""message_id": 7"#, "message_id must be a string"), (#""queue": ["q"]"#, "queue must be a string"),
     (#""exchange": true"#, "exchange must be a string"),
-    (#""Body": "y""#, "'Body' is not a property; use headers"),
-    (#""remarks": "y""#, "'remarks' is not a property; use headers"),
-    (#""": 1"#, "'' is not a property; use headers"),
-    (
-      #""expiration": "5""#,
-      #"'expiration' is not a key of --jsonl; use ttl, which is in seconds; milliseconds need their unit, as in "500ms""#
-    ),
-    (
-      #""delivery_mode": 2"#,
-      "'delivery-mode' is not a key of --jsonl; use persistent, which is true or false"
-    ),
-    (#""messageId": "a""#, "'messageId' is not a key of --jsonl; use message_id"),
-    (#""properties": {}"#, "'properties' is not a key of --jsonl; put each property beside the body"),
   ])
-  func `refuses an unknown key or a value of the wrong type, and says what is right`(
-    member: String, reason: String
-  ) throws {
+  func `refuses a value of the wrong type, and says what is right`(member: String, reason: String) throws {
     #expect(self.reason(#"{"body": "x", \#(member)}"#) == reason)
+  }
+
+  @Test(arguments: [
+    ("Body", "put it into headers"), ("user_name", "put it into headers"), ("", "put it into headers"),
+    ("expiration", #"use ttl, which is in seconds; milliseconds need their unit, as in "500ms""#),
+    ("delivery_mode", "use persistent, which is true or false"), ("messageId", "use message_id"),
+    ("properties", "put each property beside the body"),
+  ])
+  func `refuses an unknown key as it is written, says what is right, and offers --lines`(
+    key: String, advice: String
+  ) {
+    let expected = "'\(key)' is not a key of --jsonl; \(advice); to keep each record whole, use --lines"
+    #expect(reason(#"{"body": "x", "\#(key)": "5"}"#) == expected)
+  }
+
+  @Test func `names the first unknown key of a record, or else its first invalid value`() {
+    let others = (1...50).map { #""key\#($0)": 1"# }.joined(separator: ", ")
+    let own = #"{"priority": "high", "cc": null, "to": "a", \#(others), "body": "x"}"#
+    #expect(reason(own)?.hasPrefix("'to' is not a key") == true)
+    let invalid =
+      #"{"type": 1, "queue": 1, "ttl": "", "priority": "", "headers": 1, "app_id": 1, "body": "x"}"#
+    #expect(reason(invalid) == "type must be a string")
   }
 
   @Test func `accepts numbers and truth values that are given as text`() throws {
@@ -342,7 +349,8 @@ import WorkQueue
 
   @Test func `quotes only the beginning of a huge key, even if the key is there twice`() {
     let key = String(repeating: "k", count: 1000)
-    let expected = "'\(key.prefix(40))' is not a property; use headers"
+    let expected =
+      "'\(key.prefix(40))' is not a key of --jsonl; put it into headers; to keep each record whole, use --lines"
     #expect(reason(#"{"body": "x", "\#(key)_": 1, "\#(key)-": 1}"#) == expected)
   }
 
