@@ -42,6 +42,21 @@ import Testing
     try expect(exists(queue), equals: false)
   }
 
+  @Test(arguments: [
+    ("7,2027-01-04 10:00,ok\n", "7, 2027-01-04 10:00, ok", 0), ("7,ok\n8,ok\n", "7, ok", 1),
+    ("ann,ok\n", "ann, ok", 0), ("ann|ok", "ann, ok", 0),
+  ])
+  func `a script learns in one line which row may have been lost as the header`(
+    table: String, row: String, taskCount: Int
+  ) throws {
+    try Program.workq("declare", queue).succeed()
+    let result = try run("publish -f table && publish --quiet <table", files: ["table": table])
+    #expect(result.status == 0)
+    #expect(result.error.contains("line 1 of 'table' is taken as the header, not as a task: '\(row)'"))
+    #expect(result.error.split(separator: "\n").count == 1)
+    try expect(drain(queue).count, equals: 2 * taskCount)
+  }
+
   @Test func `the failed rows of different tables can be published again`() throws {
     let result = try run(
       "publish -f a -f b --no-declare --failed-to rest; publish -f rest --failed-to more && test ! -e more",

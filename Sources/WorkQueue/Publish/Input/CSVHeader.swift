@@ -19,6 +19,8 @@ final class CSVHeader {
   let hasQuote: Bool
   /// The padding of the rows below the header.
   let rowPadding: CSVRow.Padding
+  /// Whether a name is a number or a date, as in the first row of a table without a header.
+  let looksLikeValues: Bool
   /// The lines of the header as they were written, with a `sep=` line if there was one.
   let text: [UInt8]
   /// The JSON that stands before each column's value, such as `,"city":`.
@@ -62,6 +64,7 @@ final class CSVHeader {
     soleNameIndex = namedIndices.count > 1 ? nil : namedIndices.first ?? 0
     lines = row.firstLine...row.lastLine
     hasQuote = row.text.contains(CSVRow.quote)
+    looksLikeValues = givenNames.contains(where: Self.isNumberOrDate)
     rowPadding = row.paddingBelow
     requiredNames = Array(names[...(namedIndices.last ?? 0)])
     text = separatorLine + row.text + [UInt8(ascii: "\n")]
@@ -118,6 +121,16 @@ final class CSVHeader {
   /// Returns the name in each cell of a well-formed row, which is empty for an unnamed column.
   static func givenNames(in row: CSVRow) -> [String] {
     (0..<row.cellCount).map { name(in: row.cell(at: $0)) }
+  }
+
+  /// Returns whether a name is a number, or begins with a date such as 2027-01-04, 1/4/27 or 04-JAN-27.
+  private static func isNumberOrDate(_ name: String) -> Bool {
+    // Most names return here, because the first use of a regular expression takes a millisecond.
+    guard let first = name.utf8.first, "0123456789+-.".utf8.contains(first),
+      name.utf8.count <= maxQuotedNameLength
+    else { return false }
+    return name.wholeMatch(of: #/[-+]?[0-9.,]*[0-9]([eE][-+]?[0-9]+)?/#) != nil
+      || name.prefixMatch(of: #/[0-9]{1,4}[-./]([0-9]{1,2}|[A-Za-z]{3})[-./][0-9]/#) != nil
   }
 
   /// Returns the text of a cell without the blanks around it, whether they are outside or inside its quotes.

@@ -11,6 +11,7 @@ struct CSVRefusal: Error, Equatable {
 ///    the table. Once records have been returned, it is too late for that, and only the row fails.
 /// 3. Any other malformed row fails on its own.
 /// 4. Empty rows, and rows that repeat the header, have no record.
+/// 5. A header that may be the first row of values causes a warning, because that row would be lost in silence.
 struct CSVParser {
   /// The two readings of a header that has a `|` and no other separator, between which the first row decides.
   private struct UndecidedHeader {
@@ -20,6 +21,8 @@ struct CSVParser {
 
   /// The size of objects after which the rest of a chunk waits, because each row repeats the names, however long they are.
   static let maxBatchSize: Int = 8 << 20
+  /// The number of bytes of a header that a warning quotes.
+  private static let maxQuotedHeaderLength: Int = 100
 
   private let options: CSVOptions
   private let inputName: String
@@ -84,6 +87,7 @@ struct CSVParser {
       if let undecidedHeader { try adoptHeader(undecidedHeader.splitAtPipes) }
     }
     returnedCount += records.count
+    if endsTable, returnedCount == 0, let header, !header.looksLikeValues { warnAboutMissingHeader(header) }
     return records
   }
 
@@ -178,6 +182,7 @@ struct CSVParser {
         reason: "its columns differ from those of the first table, and the file of --failed-to has only one "
           + "header (publish the tables separately)")
     }
+    if header.looksLikeValues { warnAboutMissingHeader(header) }
     self.header = header
     undecidedHeader = nil
     headerMatcher = CSVHeaderMatcher(
@@ -210,6 +215,15 @@ struct CSVParser {
       hasReportedReordering = true
       return false
     }
+  }
+
+  private mutating func warnAboutMissingHeader(_ header: CSVHeader) {
+    let names: [UInt8] = Array(header.requiredNames.joined(separator: ", ").utf8)
+    let quoted: String = ResultLine.sanitised(names[...], upTo: Self.maxQuotedHeaderLength)
+    let ellipsis: String = names.count > Self.maxQuotedHeaderLength ? "…" : ""
+    warnings.append(
+      "line \(header.lines.lowerBound) of \(inputName) is taken as the header, not as a task: '\(quoted)\(ellipsis)' "
+        + "(if the table has no header, put a line of names before it)")
   }
 
   private mutating func warnAboutRepetition(at place: String) {

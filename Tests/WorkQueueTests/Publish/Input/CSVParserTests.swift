@@ -40,6 +40,22 @@ private func parse(
   }
 
   @Test(arguments: [
+    "7", "-3.5", "1e-3", "2027-01-04", "2027-01-04T10:00:00Z", "4.1.2027", "1/4/27 9:00 AM",
+    "04-JAN-27",
+  ])
+  func `warns about a header with a number or a date`(name: String) throws {
+    let expected =
+      "line 2 of stdin is taken as the header, not as a task: 'ok, \(name)' "
+      + "(if the table has no header, put a line of names before it)"
+    try expect(warnings(Array("\nok;\(name)\na;b\n".utf8)), equals: [expected])
+  }
+
+  @Test(arguments: ["", "2nd", "3D", "2027_sales", "T1", "nan", "inf", "-", "+1 day", "10-20", "q1 2027"])
+  func `does not warn about an unnamed column, or a name that only resembles a number`(name: String) throws {
+    try expect(warnings(Array("\(name);ok\na;b\n".utf8)), equals: [])
+  }
+
+  @Test(arguments: [
     "z,a\n007,\"1,50\"\n", "z;a\r\n007;1,50", "z\ta\r007\t1,50\r", "\u{feff}sep=|\r\nz|a\r\n007|1,50\r\n",
     "\"sep=;\"\nz;a\n007;1,50", "\n;\nz;a\n\n;;;\n \n007;1,50\n\"\";\"\"\n", "z;a;;\n007;1,50;;\n",
     "z;a;\n007;1,50\n", " z ; \" a\" \n\"007\";1,50\n", "z, a\n, \n007,  \"1,50\"\n", "z; a;\n007; 1,50;\n",
@@ -130,9 +146,9 @@ private func parse(
   }
 
   @Test(arguments: ["a\na\n", "a,\na,\n", "0,-1.5\n0,-1.5\n", "0,1\n1,0\n", "a,b\nA,B\n", "ab,c\na,bc\n"])
-  func `a row that may be data is a task, without a warning`(table: String) throws {
+  func `a row that may be data is a task, without a warning about that row`(table: String) throws {
     try expect(parse(Array(table.utf8)).count, equals: 1)
-    try expect(warnings(Array(table.utf8)), equals: [])
+    try expect(warnings(Array(table.utf8)).filter { !$0.hasPrefix("line 1 ") }, equals: [])
   }
 
   @Test func `the header's names in another order are a task, with one warning`() throws {
