@@ -165,9 +165,16 @@ extension AMQPError {
   /// Whether the error probably stands for an `UnencodableReply`; its detail then ends with the remedy.
   package var mayBeCausedByName: Bool { detail.hasPrefix(Self.unencodableReplyPrefix) }
 
-  /// Adds the probable cause to a bare `INTERNAL_ERROR`, if a reply about one of the queues may be unencodable.
+  /// Adds a cause to an `INTERNAL_ERROR` that the name of one of the queues, or of their virtual host, may have caused.
   func explained(byUnansweredQueues queues: [String], in vhost: String, on serverVersion: String) -> AMQPError
   {
+    // RabbitMQ joins both names with an underscore to name the Raft cluster (`rabbit_queue_type_util`; `NameCollisionTests`).
+    if detail.hasSuffix(": cluster_not_formed"), ([vhost] + queues).contains(where: { $0.contains("_") }) {
+      return with(
+        detail:
+          "\(detail); if this lasts, choose another name, because a quorum queue in another virtual host may "
+          + "have the same internal name, VHOST_QUEUE")
+    }
     guard detail == "INTERNAL_ERROR", let version = BrokerVersion(serverVersion: serverVersion) else {
       return self
     }

@@ -33,6 +33,17 @@ import Testing
     #expect(Self.bare.explained(byUnansweredQueues: [row[1]], in: row[2], on: row[0]) == Self.bare)
   }
 
+  @Test(arguments: [("mail", "shop_test", true), ("test_mail", "shop", true), ("mail", "shop", false)])
+  func `a cluster that is not formed may be blamed on an underscore`(
+    queue: String, vhost: String, isBlamed: Bool
+  ) {
+    let text = "INTERNAL_ERROR - Cannot declare quorum queue '\(queue)' on node 'a_b@c': cluster_not_formed"
+    let error = AMQPError(replyCode: 541, replyText: text, operation: "test")
+      .explained(byUnansweredQueues: [queue], in: vhost, on: "RabbitMQ 4.3.6")
+    #expect(error.detail.contains("same internal name") == isBlamed)
+    #expect(error.kind == .unavailable)
+  }
+
   @Test func `no name is blamed without a request, or if the broker gives a cause`() {
     #expect(Self.bare.explained(byUnansweredQueues: [], in: "任务", on: "RabbitMQ 3.13.7") == Self.bare)
     let other = AMQPError(replyCode: 541, replyText: "INTERNAL_ERROR - timeout", operation: "test")
