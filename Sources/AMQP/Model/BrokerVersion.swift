@@ -40,6 +40,9 @@ package struct BrokerVersion: Comparable, Sendable {
   /// Whether a quorum queue delivers the tasks with a priority of 5 or more ahead of the others.
   package var quorumQueuesHavePriorities: Bool { self >= BrokerVersion(major: 4, minor: 0) }
 
+  /// Whether a quorum queue delivers strictly by priority, and gives a task without a priority the priority 4.
+  package var quorumQueuesHaveStrictPriorities: Bool { self >= BrokerVersion(major: 4, minor: 3) }
+
   /// Whether a queue can have a consumer timeout of its own.
   package var supportsPerQueueConsumerTimeout: Bool { self >= BrokerVersion(major: 3, minor: 12) }
 

@@ -5,6 +5,8 @@ internal import WorkQueue
 struct OutboxReport {
   /// The lowest priority with which a task overtakes the others in a quorum queue.
   private static let lowestUrgentPriority: UInt8 = 5
+  /// The priority of a task that has none, in a quorum queue with strict priorities.
+  private static let defaultPriority: UInt8 = 4
 
   let settings: Settings
   /// The version of the broker that was reached last, or nil if that is not RabbitMQ.
@@ -46,7 +48,15 @@ struct OutboxReport {
   /// Without a `type`, the queue has the virtual host's default type. On RabbitMQ 4, it is then classic, because the broker
   /// has refused a quorum queue.
   private func priorityNote(forCreatedQueue queue: String, type: QueueType?) -> String? {
-    guard let priority = settings.publish.properties.priority, priority > 0 else { return nil }
+    guard let priority = settings.publish.properties.priority else { return nil }
+    if type == .quorum, brokerVersion?.quorumQueuesHaveStrictPriorities == true,
+      priority < Self.defaultPriority
+    {
+      return
+        "with --priority \(priority), a task runs after all tasks without a priority in the quorum queue '\(queue)' "
+        + "(to make it urgent, use \(Self.lowestUrgentPriority) or more)"
+    }
+    guard priority > 0 else { return nil }
     guard type == .quorum, brokerVersion?.quorumQueuesHavePriorities == true else {
       let declare: String = settings.connection.suggestedCommand(
         "declare", "--type classic --max-priority 10 --recreate", Quoted.queueOperands([queue]))

@@ -134,7 +134,8 @@ struct Declare {
         ? delayQueue.declaration.asClassic : delayQueue.declaration(on: version)
       request = WorkQueueRequest(declaration, preferredType: nil, hasRawArguments: true)
     }
-    let queue: Queue = try QueueDeclarer(request: request).declare(on: &connection)
+    let declarer = QueueDeclarer(request: request, rawArgumentNames: queueSettings.extraArguments.map(\.name))
+    let queue: Queue = try declarer.declare(on: &connection)
     if !isNew, let note = DeclareAdvice.sharingNote(for: request.queue, acceptedAs: queue) {
       console.terminalNote(note)
     }

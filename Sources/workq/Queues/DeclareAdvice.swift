@@ -209,6 +209,20 @@ extension Failure {
     )
   }
 
+  /// Explains that a declaration with `--arg` lacks a safeguard of the existing default queue.
+  init(rawArguments names: [String], forDefaultQueue queue: Queue, at location: String) {
+    let options: [String] = names.compactMap(QueueSettings.option)
+    let change: String =
+      options.count == names.count
+      ? "write \(options.joined(separator: " and ")) instead, and to change the queue, add --recreate"
+      : "to replace it with a queue without them, add \(queue.arguments.queueType == nil ? "--type quorum " : "")--recreate"
+    self.init(
+      .configuration,
+      message:
+        "\(location): queue '\(queue.name)' exists with the default queue's safeguards, which --arg leaves out "
+        + "(\(change); to use it as it is: workq declare \(Quoted.queueArgument(queue.name)))")
+  }
+
   /// Explains why the broker refuses to create a queue, such as a property that its type does not have.
   init(declareError error: AMQPError, at location: String) {
     guard case .invalidProperty(let property) = error.reason, error.kind == .preconditionFailed else {

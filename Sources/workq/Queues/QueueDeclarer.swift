@@ -4,6 +4,8 @@ internal import WorkQueue
 /// Declares a queue with the properties of `workq declare`, and explains the broker's refusal.
 struct QueueDeclarer {
   let request: WorkQueueRequest
+  /// The names of the arguments that the user has given with `--arg`.
+  let rawArgumentNames: [String]
 
   /// Sends the declarations that the request accepts, and returns the first one that the broker accepts, too.
   ///
@@ -62,6 +64,12 @@ struct QueueDeclarer {
       }
       let mismatch: PropertyMismatch =
         mismatches.first { !unstatedNames.contains($0.property) } ?? mismatches[0]
+      if existingType == .quorum, !rawArgumentNames.isEmpty, unstatedNames.contains(mismatch.property),
+        mismatch.currentValue == "'reject-publish'"
+      {
+        return Failure(
+          rawArguments: rawArgumentNames, forDefaultQueue: queue, at: connection.address.location)
+      }
       difference = try QueueDifference.find(mismatch, declaration: queue, on: connection)
     }
     return Failure(difference, of: queue, existingType: existingType, at: connection.address.location)

@@ -135,7 +135,7 @@ import Testing
 
   @Test(.enabled(if: try isQuorum(), "RabbitMQ 3.13 came with the default queue"))
   func `publish mentions a priority only if that has no effect in the new queue`() throws {
-    let low = try host.workq("publish", "-q", "low", "--priority", "2", "a").succeed().error
+    let low = try host.workq("publish", "-q", "low", "--priority", "4", "a").succeed().error
     let high = try host.workq("publish", "-q", "high", "--priority", "5", "a").succeed().error
     if try Broker.shared.version >= RabbitMQVersion(4, 0) {
       #expect(low.hasSuffix("does not make a task urgent in the quorum queue 'low' (use 5 or more)\n"))
@@ -143,6 +143,38 @@ import Testing
     } else {
       for error in [low, high] { #expect(error.contains("--type classic --max-priority 10 --recreate")) }
     }
+  }
+
+  @Test(.enabled(if: try isQuorum(), "RabbitMQ 3.13 came with the default queue"), arguments: ["0", "3"])
+  func `publish says so if a low priority runs after the tasks without one`(priority: String) throws {
+    let note = try host.workq("publish", "-q", "q", "--priority", priority, "low").succeed().error
+    try publish(["plain"], to: "q", at: host.broker)
+    let runsLast = try drain("q", at: host.broker).map(\.text) == ["plain", "low"]
+    try expect(runsLast, equals: Broker.shared.version >= RabbitMQVersion(4, 3))
+    #expect(note.contains("runs after all tasks without a priority") == runsLast, "\(note)")
+  }
+
+  @Test(
+    .enabled(if: try isQuorum(), "RabbitMQ 3.13 came with the default queue"),
+    arguments: [
+      ("x-consumer-timeout:=5000", "write --consumer-timeout instead", "--consumer-timeout 5s --recreate"),
+      (
+        "x-quorum-initial-group-size:=1", "add --type quorum --recreate",
+        "--arg x-quorum-initial-group-size:=1 --type quorum --recreate"
+      ),
+    ])
+  func `declare --arg on the default queue names a change that works`(
+    argument: String, advice: String, options: String
+  ) throws {
+    try host.workq("publish", "-q", "q", "a").succeed()
+    let result = try host.workq("declare", "q", "--arg", argument).run()
+    #expect(result.status == 78)
+    #expect(result.error.contains("which --arg leaves out"), "\(result.error)")
+    #expect(result.error.contains(advice), "\(result.error)")
+    #expect(!result.error.contains("--overflow"))
+    try host.sh("workq declare q \(options) --force")
+    try expect(type(of: "q"), equals: "quorum")
+    try expectWaiting(in: "q", at: host.broker, equals: 1)
   }
 
   @Test(.enabled(if: try isQuorum(), "RabbitMQ 3.13 came with the default queue"))
