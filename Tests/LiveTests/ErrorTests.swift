@@ -132,6 +132,7 @@ import Testing
       ["logs"],
       "there is no subcommand 'logs' (for a file with each task's output, use 'workq work --output-dir "
     ),
+    (["save"], "there is no subcommand 'save' (see 'Save a queue to a file' in docs/recipes.md)"),
     (["failed", "--failed-queue", ""], "--failed-queue: a queue's name is empty"),
     (
       ["work", "./resize"],

@@ -41,6 +41,9 @@ enum Suggestion {
         "for a file with each task's output, use 'workq work --output-dir DIR'; for errors, 'workq failed'"
       return UsageError(reason, advice: advice)
     }
+    if ["save", "backup", "dump", "export", "restore"].contains(word.lowercased()) {
+      return UsageError(reason, advice: "see 'Save a queue to a file' in docs/recipes.md")
+    }
     if let synonym = subcommandSynonyms[word.lowercased()] {
       return UsageError(reason, advice: "use 'workq \(synonym)'")
     }
