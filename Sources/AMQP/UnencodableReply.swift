@@ -33,9 +33,27 @@ struct UnencodableReply {
 }
 
 extension Connection {
-  /// Returns whether a refusal that names the queue may be an `UnencodableReply`, and so may close this connection.
-  package func risksUnencodableReply(aboutQueue queue: String) -> Bool {
-    guard let version = BrokerVersion(serverVersion: serverVersion) else { return false }
-    return UnencodableReply(aboutQueue: queue, in: address.vhost, on: version) != nil
+  /// Runs a probe that provokes a refusal about a queue, and passes it the connection to use.
+  ///
+  /// An `UnencodableReply` would close this connection, and so release its locks. So if the name may cause such a reply, the
+  /// probe gets a connection of its own, unless a limit on connections rules that out.
+  package func probe<Result>(
+    aboutQueue queue: String, _ body: (Connection) throws(AMQPError) -> Result
+  ) throws(AMQPError) -> Result {
+    guard let version = BrokerVersion(serverVersion: serverVersion),
+      UnencodableReply(aboutQueue: queue, in: address.vhost, on: version) != nil
+    else { return try body(self) }
+    let spare: Connection
+    do throws(AMQPError) {
+      spare = try .open(to: address, options: options)
+    } catch {
+      guard error.kind == .connectionRefused else { throw error }
+      return try body(self)
+    }
+    defer { spare.close() }
+    return try body(spare)
   }
+
+  /// Returns whether an error of `probe(aboutQueue:_:)` only means that the name hides the answer.
+  package func survivedUnencodableReply(_ error: AMQPError) -> Bool { error.mayBeCausedByName && !isClosed }
 }

@@ -8,6 +8,12 @@ extension Trait where Self == ConditionTrait {
   fileprivate static var hasEncodingFault: Self {
     .enabled(if: try Broker.shared.version >= RabbitMQVersion(3, 12), "RabbitMQ 3.10 encodes every reply")
   }
+
+  fileprivate static var namesMissingQueues: Self {
+    .disabled(
+      if: try (RabbitMQVersion(3, 12)..<RabbitMQVersion(4, 0)).contains(Broker.shared.version),
+      "RabbitMQ 3.12 and 3.13 cannot even say that such a queue is missing")
+  }
 }
 
 /// Tests queues about which RabbitMQ cannot encode some replies; see `UnencodableReply`.
@@ -58,41 +64,38 @@ extension Trait where Self == ConditionTrait {
     return "target"
   }
 
-  @Test(arguments: [52, 80], ["", "--type quorum", "--type classic"])
+  @Test(.namesMissingQueues, arguments: [52, 80], ["", "--type quorum", "--type classic"])
   func `readers work although a refusal cannot name the queue`(letterCount: Int, options: String) throws {
     let queue = String(longName.prefix(letterCount))
     let result = try host.sh(
       """
-      workq declare \(queue) \(options) --quiet; workq declare target --quiet; seq 4 | workq publish --lines -q \(queue)
+      workq declare \(queue) \(options) >&2; workq declare target >&2; seq 4 | workq publish --lines -q \(queue)
       workq peek \(queue) --count all --json | jq -r .body
       workq move \(queue) target --dry-run >&2; workq purge \(queue) --grep 1 --dry-run >&2
       workq purge \(queue) --grep 2 --force >&2; workq move \(queue) target --grep 3 >&2
+      workq declare \(queue) \(options) --recreate >&2
       """)
-    #expect(result.outputLines.suffix(4) == ["1", "2", "3", "4"])
+    #expect(result.outputLines == ["1", "2", "3", "4"])
     try expect(drain(queue, at: host.broker).map(\.text).sorted(), equals: ["1", "4"])
     try expect(drain("target", at: host.broker).map(\.text), equals: ["3"])
   }
 
-  @Test(arguments: ["--auto-delete", "--type quorum --delivery-limit 0"])
-  func `a name that hides a hazard costs no task, and move rescues the tasks`(options: String) throws {
+  @Test(
+    .hasEncodingFault, .namesMissingQueues, arguments: ["--auto-delete", "--type quorum --delivery-limit 0"])
+  func `a name that hides a hazard costs no task`(options: String) throws {
     let queue = String(longName.prefix(80))
     try host.sh("workq declare \(queue) \(options); seq 3 | workq publish --lines -q \(queue)")
-    let isRefused = try options != "--auto-delete" && Broker.shared.version < RabbitMQVersion(4, 3)
-    // RabbitMQ 3.10 shortens its refusal instead, which hides the limit as a policy would.
-    if try !isRefused || Broker.shared.version >= RabbitMQVersion(3, 12) {
-      let result = try host.workq("peek", queue, "--count", "all").run()
-      #expect(result.status == (isRefused ? 69 : 0), "\(result.error)")
-    }
-    try host.workq("move", queue, emptyTarget(), "--count", "1").succeed()
-    try host.workq("move", queue, "target").succeed()
-    try expect(drain("target", at: host.broker).map(\.text), equals: ["1", "2", "3"])
+    try host.sh("workq declare full --type classic --max-length 0 --overflow reject-publish")
+    let countsRequeues = try Broker.shared.version < RabbitMQVersion(4, 3)
+    try expect(host.workq("peek", queue, "--count", "all").run().status, equals: countsRequeues ? 69 : 0)
+    try expect(host.workq("move", queue, "full").run().status, equals: countsRequeues ? 69 : 75)
+    try expect(drain(queue, at: host.broker).map(\.text).sorted(), equals: ["1", "2", "3"])
   }
 
-  @Test(
-    .enabled(
-      if: try Broker.shared.version >= RabbitMQVersion(4, 0), "RabbitMQ 3 encodes all such names, or none"))
+  @Test(.hasEncodingFault, .namesMissingQueues)
   func `a change ends although a refusal cannot name its temporary queue`() throws {
-    let queue = String(longName.prefix(48))
+    // Together with the virtual host's name, this one is just short enough for the refusals about the queue itself.
+    let queue = String(longName.prefix((98 - host.name.count) / 2))
     try fill(queue, type: "classic")
     try host.workq("declare", queue, "--recreate", "--force").succeed()
     try expect(Broker.shared.queueTypes(in: host.name)[queue + ".converting"], equals: nil)

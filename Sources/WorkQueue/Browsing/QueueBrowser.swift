@@ -84,7 +84,7 @@ package final class QueueBrowser {
       lock = try .acquire(for: options.source, on: &connection) { report(.waitingForLock) }
     }
     let status = try options.waitForSourceStatus(on: connection, by: contentionDeadline)
-    hazards = try ReadingHazards(for: options, status: status, on: connection)
+    hazards = try ReadingHazards(of: options.source, status: status, on: connection)
     if let detail = hazards.refusalDetail, !options.takesEveryVisitedTask {
       throw AMQPError(.unsafeToRead, operation: "read queue '\(options.source)'", detail: detail)
     }

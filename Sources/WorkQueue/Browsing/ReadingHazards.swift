@@ -13,8 +13,7 @@ struct ReadingHazards {
   private(set) var refusalDetail: String?
 
   /// Probes a queue, unless the answer cannot matter or the queue is a retry, delay or failed queue of workq.
-  init(for options: QueueBrowser.Options, status: Queue.Status, on connection: Connection) throws(AMQPError) {
-    let name: String = options.source
+  init(of name: String, status: Queue.Status, on connection: Connection) throws(AMQPError) {
     let version = BrokerVersion(serverVersion: connection.serverVersion)
     let countsRequeues = version?.countsEveryRequeue == true
     guard !RelatedQueueNames.isRelatedQueue(name), countsRequeues || status.consumerCount == 0 else { return }
@@ -24,10 +23,10 @@ struct ReadingHazards {
         of: name, includingArguments: countsRequeues, on: connection
       ).queue
     } catch {
-      // The name hides the properties, so the worst is assumed: auto-delete, and a limit that allows no requeue.
-      guard error.mayBeCausedByName, !countsRequeues || options.takesEveryVisitedTask else { throw error }
-      isDeletedAfterConsumer = status.consumerCount == 0
-      if countsRequeues { deliveryLimit = 0 }
+      // The name hides the properties. A reading can allow for auto-delete, but not for an unknown delivery limit, because
+      // even a move requeues the tasks that its target refuses.
+      guard connection.survivedUnencodableReply(error), !countsRequeues else { throw error }
+      isDeletedAfterConsumer = true
       return
     }
     // The broker refuses every declare of a name that it has generated. Only classic queues have such names.

@@ -44,42 +44,40 @@ package enum QueueLifetimeProbe {
 
   /// Learns the declaration of a queue.
   ///
-  /// The broker closes a connection on which it cannot encode a refusal (`UnencodableReply`), which would release the
-  /// caller's locks. So a name that may cause this is probed on other connections, unless a limit rules those out.
-  ///
   /// - Returns: The properties that were learnt, and whether these are all. A missing permission hides all properties,
   ///   and a long name pushes the values of arguments out of the refusal.
   /// - Throws: An error that `mayBeCausedByName`, if the name hides the properties of a queue that is not a usual one.
   package static func learnDeclaration(
     of name: String, includingArguments: Bool = true, on connection: Connection
   ) throws(AMQPError) -> (queue: Queue, isComplete: Bool) {
-    if connection.risksUnencodableReply(aboutQueue: name) {
-      do throws(AMQPError) {
-        let spare: Connection = try .open(to: connection.address, options: connection.options)
-        defer { spare.close() }
-        return try learnFromRefusals(about: name, includingArguments: includingArguments, on: spare)
-      } catch {
-        if error.mayBeCausedByName, let queue = try findUsualDeclaration(of: name, near: connection) {
-          return (queue, true)
-        }
-        guard error.kind == .connectionRefused else { throw error }
+    do throws(AMQPError) {
+      return try connection.probe(aboutQueue: name) { (connection) throws(AMQPError) in
+        try learnFromRefusals(about: name, includingArguments: includingArguments, on: connection)
       }
+    } catch {
+      guard connection.survivedUnencodableReply(error),
+        let queue = try findUsualDeclaration(of: name, near: connection)
+      else { throw error }
+      return (queue, true)
     }
-    return try learnFromRefusals(about: name, includingArguments: includingArguments, on: connection)
   }
 
-  /// Returns the declaration of the default queue or of a plain quorum queue if the queue matches it, which needs no refusal.
+  /// Returns the declaration of the default queue, of a plain quorum queue or of `QUEUE.converting`, if the queue matches it.
+  ///
+  /// A match needs no refusal, so it shows under any name.
   private static func findUsualDeclaration(of name: String, near connection: Connection) throws(AMQPError)
     -> Queue?
   {
     let defaultQueue: Queue = WorkQueueRequest(Queue(name: name), preferredType: nil).defaultQueue
-    for queue in [defaultQueue, Queue(name: name, type: .quorum)] {
-      let spare: Connection = try .open(to: connection.address, options: connection.options)
-      defer { spare.close() }
+    let plainQueue: Queue = Queue(name: name, type: .quorum)
+    for queue in [defaultQueue, plainQueue, plainQueue.refusingWhenFull] {
       do throws(AMQPError) {
-        if try checkExists(queue, on: spare) { return queue }
+        let matches: Bool = try connection.probe(aboutQueue: name) { (connection) throws(AMQPError) in
+          try checkExists(queue, on: connection)
+        }
+        if matches { return queue }
       } catch {
-        guard error.mayBeCausedByName else { throw error }
+        guard connection.survivedUnencodableReply(error) else { throw error }
       }
     }
     return nil

@@ -12,7 +12,7 @@ package struct WorkQueueRequest {
   ///
   /// The value -1 would not do. RabbitMQ 3 takes it for a limit that the first requeue exceeds, and 4.0 to 4.2 then
   /// put requeued tasks at the tail.
-  private static let defaultDeliveryLimit: Int64 = 1_000_000_000
+  package static let defaultDeliveryLimit: Int64 = 1_000_000_000
 
   /// The name, and the properties that the user has given.
   package let queue: Queue

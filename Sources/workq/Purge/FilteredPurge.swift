@@ -165,7 +165,7 @@ struct FilteredPurge {
     do throws(AMQPError) {
       let declaration = try QueueLifetimeProbe.learnDeclaration(of: queue, on: connection)
       guard declaration.isComplete, !declaration.queue.isTemporary else { return console.warning(warning) }
-    } catch  where error.mayBeCausedByName {
+    } catch  where connection.survivedUnencodableReply(error) {
       return console.warning(warning)
     }
     let pause = settings.connection.suggestedCommand("pause", Quoted.queueArgument(queue))

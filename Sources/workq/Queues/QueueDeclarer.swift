@@ -64,8 +64,8 @@ struct QueueDeclarer {
       }
       let mismatch: PropertyMismatch =
         mismatches.first { !unstatedNames.contains($0.property) } ?? mismatches[0]
-      if existingType == .quorum, !rawArgumentNames.isEmpty, unstatedNames.contains(mismatch.property),
-        mismatch.currentValue == "'reject-publish'"
+      if !rawArgumentNames.isEmpty, unstatedNames.contains(mismatch.property),
+        try checkIsDefaultQueue(on: connection)
       {
         return Failure(
           rawArguments: rawArgumentNames, forDefaultQueue: queue, at: connection.address.location)
@@ -74,17 +74,26 @@ struct QueueDeclarer {
     }
     return Failure(difference, of: queue, existingType: existingType, at: connection.address.location)
   }
+
+  private func checkIsDefaultQueue(on connection: Connection) throws(AMQPError) -> Bool {
+    let existing: Queue = try QueueLifetimeProbe.learnDeclaration(of: request.queue.name, on: connection)
+      .queue
+    return existing.arguments["x-delivery-limit"]?.integer == Int128(WorkQueueRequest.defaultDeliveryLimit)
+  }
 }
 
 extension Connection {
-  /// Returns the type of a queue, or nil if the broker does not reveal it to this user.
+  /// Returns the type of a queue, or nil if the broker does not reveal it to this user, or under this name.
   func revealedType(ofQueue name: String) throws(AMQPError) -> QueueType? {
     // Another broker might accept the probe's consumer, and so delete an auto-delete queue.
     guard BrokerVersion(serverVersion: serverVersion) != nil else { return nil }
     do throws(AMQPError) {
-      return try detectType(ofQueue: name)
-    } catch  where error.kind == .accessRefused {
+      return try probe(aboutQueue: name) { (connection) throws(AMQPError) in
+        try connection.detectType(ofQueue: name)
+      }
+    } catch {
       // A user who may declare a queue does not always have the read permission that `basic.consume` needs.
+      guard error.kind == .accessRefused || survivedUnencodableReply(error) else { throw error }
       return nil
     }
   }
