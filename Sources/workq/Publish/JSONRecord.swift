@@ -276,6 +276,7 @@ struct JSONRecord {
     case .deliveryMode: advice = "use persistent, which is true or false"
     case let property?: advice = "use \(property.fieldName)"
     case nil where key == "properties": advice = "put each property beside the body"
+    case nil where folded(key) == "routingkey": advice = "use routing_key"
     case nil: advice = "put it into headers"
     }
     return ParseError(

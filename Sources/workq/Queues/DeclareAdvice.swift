@@ -212,10 +212,11 @@ extension Failure {
   /// Explains that a declaration with `--arg` lacks a safeguard of the existing default queue.
   init(rawArguments names: [String], forDefaultQueue queue: Queue, at location: String) {
     let options: [String] = names.compactMap(QueueSettings.option)
+    // An option is not offered as a replacement, because it may take another unit or range than its argument.
     let change: String =
       options.count == names.count
-      ? "write \(options.joined(separator: " and ")) instead, and to change the queue, add --recreate"
-      : "to replace it with a queue without them, add \(queue.arguments.queueType == nil ? "--type quorum " : "")--recreate"
+      ? "leave out --arg, and see \(options.joined(separator: " and ")) in 'workq declare --help'"
+      : "to replace the queue, state a --type that supports the argument, and add --recreate"
     self.init(
       .configuration,
       message:

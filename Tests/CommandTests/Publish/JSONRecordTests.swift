@@ -271,7 +271,7 @@ import WorkQueue
     ("Body", "put it into headers"), ("user_name", "put it into headers"), ("", "put it into headers"),
     ("expiration", #"use ttl, which is in seconds; milliseconds need their unit, as in "500ms""#),
     ("delivery_mode", "use persistent, which is true or false"), ("messageId", "use message_id"),
-    ("properties", "put each property beside the body"),
+    ("routingKey", "use routing_key"), ("properties", "put each property beside the body"),
   ])
   func `refuses an unknown key as it is written, says what is right, and offers --lines`(
     key: String, advice: String

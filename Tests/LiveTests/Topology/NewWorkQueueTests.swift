@@ -157,9 +157,12 @@ import Testing
   @Test(
     .enabled(if: try isQuorum(), "RabbitMQ 3.13 came with the default queue"),
     arguments: [
-      ("x-consumer-timeout:=5000", "write --consumer-timeout instead", "--consumer-timeout 5s --recreate"),
       (
-        "x-quorum-initial-group-size:=1", "add --type quorum --recreate",
+        "x-consumer-timeout:=5000", "leave out --arg, and see --consumer-timeout",
+        "--consumer-timeout 5s --recreate"
+      ),
+      (
+        "x-quorum-initial-group-size:=1", "state a --type",
         "--arg x-quorum-initial-group-size:=1 --type quorum --recreate"
       ),
     ])
@@ -175,6 +178,12 @@ import Testing
     try host.sh("workq declare q \(options) --force")
     try expect(type(of: "q"), equals: "quorum")
     try expectWaiting(in: "q", at: host.broker, equals: 1)
+  }
+
+  @Test func `declare --arg names --overflow if the user has given it to the queue`() throws {
+    try host.sh("workq declare q --type quorum --overflow reject-publish")
+    let result = try host.workq("declare", "q", "--type", "quorum", "--arg", "x-team=a").run()
+    #expect(result.error.contains("its --overflow is 'reject-publish'"), "\(result.error)")
   }
 
   @Test(.enabled(if: try isQuorum(), "RabbitMQ 3.13 came with the default queue"))
