@@ -92,7 +92,9 @@ import Testing
     throws
   {
     _ = try overfill()
-    let waitingCount = try count(in: "q.retry.10000ms")
+    let waitingCount = try 20 - count(in: "q.failed")
+    // A drain that has postponed one task does not wait for the others to become due.
+    try waitUntil("all tasks are due", within: 60) { try waiting(in: "q", at: host.broker) == waitingCount }
     let result = try drain("--wait-for-retries").run()
     #expect(result.status == 1)
     #expect(result.output == "")
