@@ -26,6 +26,8 @@ export TEST_FLAGS = --scratch-path $(BUILD)$(if $(SANITIZE), --sanitize=$(SANITI
 BUILD_FLAGS = $(if $(WORKQ_WHOLE),-debug-info-format none -Xswiftc -index-ignore-system-modules)
 # 1: a test that fails beside others does not run once more, alone, and the warnings of any Swift are errors.
 export STRICT ?=
+# RABBITMQ=4.3 runs a suite on that version instead of the installed one. Only the command line sets it.
+export WORKQ_TEST_RABBITMQ = $(if $(filter command,$(origin RABBITMQ)),$(RABBITMQ))
 # A later Swift than that of Package.swift may have new warnings, which must not fail a user's `make test`.
 OLDEST_SWIFT = $(shell sed -n '1s/.*swift-tools-version: //p' Package.swift)
 FOUND_SWIFT = $(shell swift --version 2>/dev/null | sed -n 's/.*Swift version \([0-9]*\.[0-9]*\).*/\1/p')
@@ -101,7 +103,7 @@ broker: deps release ## start a private RabbitMQ, and print the WORKQ_URL to set
 	  echo "To stop the broker and delete its tasks, press Ctrl-C here."; \
 	  exec tail --pid=$$make -f /dev/null' || [ $$? = 130 ]
 
-test: ## check the sources, and run the tests on a private broker, in 6 minutes after their build (STRICT=1, SANITIZE=)
+test: ## check the sources, and run the tests on a private broker, in 6 minutes after their build (RABBITMQ=, STRICT=1, SANITIZE=)
 	@missing=$$(Tests/Scripts/install-packages --missing $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES)) || exit 1; \
 	echo "On two cores, this takes 6 minutes$$([ -e $(BUILD)/debug ] || echo ', and this time 9 more to build the tests')."; \
 	[ -z "$$missing" ] || echo "First, it installs these packages, which takes a minute: $$missing."
@@ -133,7 +135,7 @@ else
 endif
 
 test-all: export WHOLE = 1
-test-all: ## run the suites, and test the package and RabbitMQ 4.0 and 4.3 (as root; ALL=1: everything)
+test-all: ## run the suites on RabbitMQ 4.3, and test the package and older versions (as root; ALL=1: everything)
 	@Tests/Scripts/install-packages $(BUILD_PACKAGES) $(BROKER_PACKAGES) $(TEST_PACKAGES) $(PACKAGE_PACKAGES) valgrind
 	@Tests/Scripts/all
 

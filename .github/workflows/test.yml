@@ -1,5 +1,5 @@
-# A pull request must pass `make test` and the slow and fault tests. What lands on main, and what is released, must pass all that
-# .ci/run has, which adds the package and the speed, on every supported RabbitMQ.
+# A pull request must pass `make test` and the slow and fault tests on RabbitMQ 4.3, and `make test` on Ubuntu's RabbitMQ. What lands
+# on main, and what is released, must pass all that .ci/run has, which adds the package and the speed, on every supported RabbitMQ.
 name: test
 
 on:
@@ -26,9 +26,9 @@ jobs:
           persist-credentials: false
       - run: apt-get update && apt-get install --yes --no-install-recommends make
       - if: github.event_name == 'pull_request'
-        run: make test test-slow test-faults STRICT=1 WHOLE=1
+        run: make test test-slow test-faults RABBITMQ=4.3 STRICT=1 WHOLE=1
       - if: github.event_name != 'pull_request'
-        run: ONLY_INSTALLED=1 .ci/run
+        run: ONE_VERSION=1 .ci/run
 
   # The README's two commands as a new user runs them: without privileges, and with second tries. Docker on a Mac is arm64.
   readme:
@@ -85,6 +85,8 @@ jobs:
       fail-fast: false
       matrix:
         version: ${{ fromJSON(needs.versions.outputs.list) }}
+        # The job "test" has run all tests on this version.
+        exclude: [version: "4.3"]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     container:

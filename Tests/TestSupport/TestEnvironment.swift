@@ -4,7 +4,7 @@ import Foundation
 public enum TestEnvironment {
   /// Whether the tests run with a private broker.
   static var hasBroker: Bool { ProcessInfo.processInfo.environment["WORKQ_TEST_BROKER"] != nil }
-  /// Whether this run repeats only the version-dependent tests, on another RabbitMQ than the installed one.
+  /// Whether this run repeats only the version-dependent tests, on a further version of RabbitMQ.
   public static let runsOnlyVersionTests =
     ProcessInfo.processInfo.environment["WORKQ_TEST_ONLY_VERSION"] != nil
   /// Whether this run has only the tests with the trait `.slow`, or only the others; nil if it has both.

@@ -162,7 +162,7 @@ import Testing
     withExtendedLifetime(worker) {}
   }
 
-  @Test(.withTransactions)
+  @Test(.everyVersion, .withTransactions)
   func `a held task returns when the leader of its queue, or the node of its worker, is killed`() throws {
     let nodes = try Cluster.get().nodes
     let withKilledLeader = try LongTask(queueType: "quorum", at: nodes[1], home: nodes[0])

@@ -75,7 +75,7 @@ import Testing
 
   /// The simulation has the stories `consumer-timeout-*` at the real timeout of 30 minutes.
   @Test(
-    .long,
+    .long, .everyVersion,
     .enabled(
       if: try Broker.shared.version < RabbitMQVersion(4, 3), "RabbitMQ 4.3 has no timeout in classic queues"),
     arguments: [true, false])

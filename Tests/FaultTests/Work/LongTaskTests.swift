@@ -35,7 +35,9 @@ import Testing
     }
   }
 
-  @Test(.long) func `the ack of a held task reaches the queue, also after a stop signal`() throws {
+  @Test(.long, .everyVersion) func `the ack of a held task reaches the queue, also after a stop signal`()
+    throws
+  {
     let broker = try DisposableBroker.get()
     let tasks = try ["classic", "quorum"].map { try LongTask(queueType: $0, at: broker) }
     for task in tasks { task.worker.signal(SIGTERM) }

@@ -40,7 +40,9 @@ import Testing
     try expect(drain(task.queue, at: broker).map(\.text), equals: (1...count).map(String.init))
   }
 
-  @Test(.long, .withTransactions) func `the commit of the nacks does not ack a held task`() throws {
+  @Test(.long, .everyVersion, .withTransactions) func `the commit of the nacks does not ack a held task`()
+    throws
+  {
     let broker = try DisposableBroker.get()
     let tasks = try ["classic", "quorum"].map { try prefetchBehindLongTask(queueType: $0, at: broker) }
     try broker.waitForHolds(2)

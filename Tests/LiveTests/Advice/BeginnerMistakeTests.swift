@@ -211,7 +211,8 @@ import Testing
     #expect(tasks == ["urgent"] + (1...100).map(String.init))
   }
 
-  @Test func `the note on priorities offers a classic queue only if the quorum queue has no priorities`()
+  @Test(.everyVersion)
+  func `the note on priorities offers a classic queue only if the quorum queue has no priorities`()
     throws
   {
     let note = try OwnVirtualHost().sh("WORKQ_QUEUE_TYPE=quorum workq publish -q q --priority 3 x").error

@@ -2,7 +2,7 @@ import TestSupport
 import Testing
 
 /// The messages of `declare` in virtual hosts with different default types of queues.
-@Suite(.live) struct DefaultQueueTypeTests {
+@Suite(.live, .everyVersion) struct DefaultQueueTypeTests {
   private static let rejects = ["--overflow", "reject-publish"]
 
   /// Runs `declare` for a new queue, in a new virtual host with this default type.

@@ -36,7 +36,9 @@ import Testing
     try Broker.shared.version < RabbitMQVersion(3, 12)
   }
 
-  @Test(.slow, .enabled(if: try hasFeatureFlag(), "RabbitMQ 3.12 and later always have quorum queues"))
+  @Test(
+    .slow, .everyVersion,
+    .enabled(if: try hasFeatureFlag(), "RabbitMQ 3.12 and later always have quorum queues"))
   func `uses classic queues and reports it with -v when the broker has no quorum queues`() throws {
     let broker = try Broker.start { directory in
       let settings = "[{rabbit, [{forced_feature_flags_on_init, []}]}]."

@@ -175,7 +175,7 @@ import Testing
     #expect(worker.isRunning)
   }
 
-  @Test(.enabled(if: try !canDelay(), "RabbitMQ 4.3 has delayed retries"))
+  @Test(.everyVersion, .enabled(if: try !canDelay(), "RabbitMQ 4.3 has delayed retries"))
   func `the worker refuses --retry-by broker when RabbitMQ is too old`() throws {
     let queue = freshQueue()
     try expect(Program.workq("declare", queue, "--type", "quorum").run().status, equals: 0)
