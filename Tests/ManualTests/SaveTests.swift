@@ -41,6 +41,29 @@ import Testing
     }
   }
 
+  @Test func `the recipe names each type of header that a restore changes`() throws {
+    let script = """
+      import datetime, decimal, json, pika, subprocess, sys
+      workq, url = sys.argv[1:]
+      channel = pika.BlockingConnection(pika.URLParameters(url)).channel()
+      channel.confirm_delivery()
+      channel.queue_declare("archive", durable=True)
+      headers = {"binary": b"\\xff", "decimal": decimal.Decimal("1.5"), "timestamp": datetime.datetime(2027, 1, 4)}
+      channel.basic_publish("", "archive", "task", pika.BasicProperties(headers=headers))
+      saved = subprocess.check_output([workq, "peek", "archive", "--all", "--json"])
+      channel.queue_purge("archive")
+      subprocess.run([workq, "publish", "--jsonl"], input=saved, check=True)
+      restored = channel.basic_get("archive")[1].headers
+      print(json.dumps([restored[name] for name in headers]))
+      """
+    let python = Program("/usr/bin/python3", ["-c", script, TestEnvironment.binary, host.broker.url])
+    try expect(python.at(host.broker).succeed().outputLines, equals: [#"["/w==", "1.5", 1799020800]"#])
+    let recipes = try String(contentsOfFile: "\(TestEnvironment.repository)/docs/recipes.md", encoding: .utf8)
+    #expect(
+      recipes.contains(
+        "Binary and decimal headers come back as text, and headers of the type timestamp as integers."))
+  }
+
   @Test func `without the list of queues, the save needs each delay`() throws {
     try publishTasks(type: "quorum")
     let command = "WORKQ_QUEUE_LIST=off \(try saveCommand())"
