@@ -64,7 +64,7 @@ final class CSVHeader {
     soleNameIndex = namedIndices.count > 1 ? nil : namedIndices.first ?? 0
     lines = row.firstLine...row.lastLine
     hasQuote = row.text.contains(CSVRow.quote)
-    looksLikeValues = givenNames.contains(where: Self.isNumberOrDate)
+    looksLikeValues = givenNames.contains(where: Self.isNumberOrDate) && !Self.isNumbering(givenNames)
     rowPadding = row.paddingBelow
     requiredNames = Array(names[...(namedIndices.last ?? 0)])
     text = separatorLine + row.text + [UInt8(ascii: "\n")]
@@ -131,6 +131,11 @@ final class CSVHeader {
     else { return false }
     return name.wholeMatch(of: #/[-+]?[0-9.,]*[0-9]([eE][-+]?[0-9]+)?/#) != nil
       || name.prefixMatch(of: #/[0-9]{1,4}[-./]([0-9]{1,2}|[A-Za-z]{3})[-./][0-9]/#) != nil
+  }
+
+  /// Returns whether the names are 0, 1, 2 and so on, as pandas writes them, possibly behind an unnamed index.
+  private static func isNumbering(_ names: [String]) -> Bool {
+    names.count > 1 && names.drop(while: \.isEmpty).enumerated().allSatisfy { $1 == String($0) }
   }
 
   /// Returns the text of a cell without the blanks around it, whether they are outside or inside its quotes.

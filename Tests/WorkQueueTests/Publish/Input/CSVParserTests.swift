@@ -50,6 +50,11 @@ private func parse(
     try expect(warnings(Array("\nok;\(name)\na;b\n".utf8)), equals: [expected])
   }
 
+  @Test(arguments: [("0,1,2", false), (",0", false), ("0", true), ("1,2", true), ("0,1,3", true)])
+  func `the numbered columns of pandas are a header`(header: String, warns: Bool) throws {
+    try expect(warnings(Array("\(header)\n\(header)5\n".utf8)).count, equals: warns ? 1 : 0)
+  }
+
   @Test(arguments: ["", "2nd", "3D", "2027_sales", "T1", "nan", "inf", "-", "+1 day", "10-20", "q1 2027"])
   func `does not warn about an unnamed column, or a name that only resembles a number`(name: String) throws {
     try expect(warnings(Array("\(name);ok\na;b\n".utf8)), equals: [])
