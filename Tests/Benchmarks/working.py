@@ -538,7 +538,7 @@ def draining() -> Contest:
 
 def output_files(count: int) -> Contest:
     """Tasks per second with a file for each task, which is synced before the ack."""
-    queue, directory = Queue("output"), BUILD / "output"
+    queue, directory = Queue("output"), BUILD / "output-dir"
 
     def rate(*options: object) -> Callable[[], float]:
         per_task = seconds_per_task(
