@@ -22,7 +22,7 @@ final class ChildProcess {
   let resultChannel: ResultChannel
   /// The pipe to the stdin of a resident command; nil for other commands, whose stdin is a file.
   let stdinPipe: TaskPipe?
-  /// A duplicate of the command's stdin, which shares its file offset; nil if `isStdinUnread` is not needed.
+  /// The worker's descriptor for the command's stdin, which shares its file offset; nil if `isStdinUnread` is not needed.
   var stdinDescriptor: Int32?
   /// The command's process group and the groups from `trackDescendants(in:)`, without those that were found empty.
   private var groups: [ProcessGroup]

@@ -32,6 +32,19 @@ extension Command {
       case bodyAndFields
     }
 
+    /// What a script needs that reads its stdin with the shell's `read`, which fails on a line without a newline.
+    package struct NewlineRequirement: Equatable, Sendable {
+      /// Whether the script has a loop; otherwise it reads only the first line in this way.
+      let coversAllLines: Bool
+      /// Why a task is parked if such a line has no newline.
+      let reason: String
+
+      package init(coversAllLines: Bool, reason: String) {
+        self.coversAllLines = coversAllLines
+        self.reason = reason
+      }
+    }
+
     package var program: Program = .arguments([])
     package var mode: Mode = .perTask
     /// Whether the body becomes the last argument.
@@ -44,6 +57,10 @@ extension Command {
     package var alsoPassesBodyOnStdin: Bool = false
     /// Whether to find out if a command reads its task from stdin; see `ChildProcess.isStdinUnread`.
     package var detectsUnreadStdin: Bool = false
+    /// Why a task is parked if `detectsUnreadStdin` shows that its successful command has not read it; nil if it is done.
+    package var unreadStdinReason: String?
+    /// Nil if the command can read any task from its stdin.
+    package var newlineRequirement: NewlineRequirement?
     /// The command's environment without the task's variables, as `NAME=VALUE`.
     package var environment: [[UInt8]] = []
     /// The host, port and virtual host of the worker's broker; nil if the command gets the broker's URL.

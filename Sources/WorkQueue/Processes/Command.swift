@@ -119,7 +119,8 @@ package final class Command {
         stdin = ends.read
         stdinPipe = TaskPipe(writeEnd: ends.write)
       }
-      defer { close(stdin) }
+      var unneededStdin: Int32? = stdin
+      defer { if let unneededStdin { close(unneededStdin) } }
       let resultChannel = try ResultChannel(pipes: pipes)
       let output = try CommandOutput(
         options.outputMode, number: number, temporaryDirectory: options.temporaryDirectory, pipes: pipes,
@@ -136,8 +137,7 @@ package final class Command {
         stdinPipe: stdinPipe)
 
       if options.detectsUnreadStdin, case .file(let bytes) = input, !bytes.isEmpty {
-        let duplicate = fcntl(stdin, F_DUPFD_CLOEXEC, 0)
-        if duplicate >= 0 { child.stdinDescriptor = duplicate }
+        child.stdinDescriptor = unneededStdin.take()
       }
       return child
     } catch {

@@ -24,7 +24,8 @@ package enum RunResult: Error, Equatable {
   case outputLost
   /// The command was terminated or not started, because `workq cancel` has cancelled the task.
   case cancelled
-  /// The task cannot be passed to the command, or its output cannot be published or saved, for this reason.
+  /// The task cannot be passed to the command, a successful command has not done it, or its output cannot be published or
+  /// saved, for this reason.
   case invalidTask(String)
   /// The command was not started, because the task has already had this many attempts.
   case attemptsExceeded(attemptCount: Int)

@@ -19,6 +19,8 @@ package final class AttemptResult {
   let batchOutput: BatchOutput?
   /// Why the attempt's file of `--output-dir` lacks some of the command's output, if it does.
   let outputFileError: SystemError?
+  /// Why the command cannot have done its work, whatever its exit status is; see `TaskProcess.undoneReason`.
+  private let undoneReason: String?
   /// What becomes of the task.
   ///
   /// This is set before the result is reported. Afterwards it changes only if a publish fails, through
@@ -39,7 +41,7 @@ package final class AttemptResult {
   init(
     of task: HeldTask, runResult: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
     usage: ResourceUsage? = nil, stderr: StderrExcerpt = StderrExcerpt(), output: [UInt8] = [],
-    batchOutput: BatchOutput? = nil, outputFileError: SystemError? = nil
+    batchOutput: BatchOutput? = nil, outputFileError: SystemError? = nil, undoneReason: String? = nil
   ) {
     self.task = task
     self.runResult = line.map { .exited($0.exitStatus) } ?? runResult
@@ -49,6 +51,7 @@ package final class AttemptResult {
     self.output = line?.output ?? output
     self.batchOutput = batchOutput
     self.outputFileError = outputFileError
+    self.undoneReason = undoneReason
     reportedReason = line?.reason
     requestedRetryDelay = line?.retryDelay
   }
@@ -77,8 +80,9 @@ package final class AttemptResult {
 
   private var hasOversizedOutput: Bool { output.count > CommandOutput.maxCapturedStdoutSize }
 
-  /// Why the task cannot count as done even if its command has succeeded; nil if nothing is wrong with the output.
-  var outputFault: String? {
+  /// Why the task cannot count as done even if its command has succeeded; nil if nothing is wrong with the run.
+  var fault: String? {
+    if let undoneReason { return undoneReason }
     if hasOversizedOutput {
       return "its output has more than \(CommandOutput.maxCapturedStdoutSize >> 20) MiB"
     }

@@ -9,6 +9,10 @@ package enum StopReason: Equatable, Sendable {
   case tooManyFailures(taskCount: Int)
   /// A drain has tried in vain to find out whether tasks are left.
   case countTimedOut(DrainObstacle)
+  /// The first task has the field for one of `Worker.Options.unreplacedPlaceholders`, and has not run.
+  ///
+  /// This is no failure, so that `DeliveryLimitGuard` protects the task although a supervisor keeps restarting the worker.
+  case unreplacedField(placeholder: String)
   /// The command cannot be run; `isTemporary` if memory or processes are short, or the program's file is being written.
   case unrunnable(String, isTemporary: Bool)
   /// An error of the broker that a new connection would not fix, or that has lasted too long.
@@ -17,7 +21,7 @@ package enum StopReason: Equatable, Sendable {
   /// Whether the worker can do nothing more for its tasks, and so does not wait for redeliveries.
   var isFailure: Bool {
     switch self {
-    case .signal, .limitReached, .tooManyFailures, .countTimedOut: false
+    case .signal, .limitReached, .tooManyFailures, .countTimedOut, .unreplacedField: false
     case .unrunnable, .failure: true
     }
   }

@@ -35,16 +35,8 @@ extension Worker {
     package var command: Command.Options?
     /// How long simulated work takes for each dot in a task.
     package var timePerDot: Duration = .seconds(1)
-    /// How long the first task without a final newline waits after the warning about it; nil means no warning.
-    package var missingNewlineDelay: Duration?
-    /// Whether the command needs a newline only after a task's first line, because it has a single `read` and no loop.
-    package var needsOnlyFirstNewline: Bool = false
-    /// The texts in braces that reach the command as they are, although they may be meant as fields of the task.
+    /// The texts in braces that reach the command as they are, and stop the worker if they name a field; see `FieldGuard`.
     package var unreplacedPlaceholders: [String] = []
-    /// How long the first task waits after the warning that it has such a field.
-    package var unreplacedFieldDelay: Duration = .zero
-    /// The texts in braces that stop the worker if its first task has such a field; see `FieldGuard`.
-    package var refusedPlaceholders: [String] = []
     /// The maximum rate of starts; nil means no limit.
     package var rate: Throttle.Rate?
     package var outputRouting: OutputRouting = OutputRouting()

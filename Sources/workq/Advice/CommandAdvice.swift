@@ -2,9 +2,13 @@ internal import WorkQueue
 
 /// Finds out whether a worker's command would succeed without seeing its tasks, which would lose them.
 ///
-/// `CommandScript` finds the command's script, and `ShellScript` says how that script expects its input. Whether
-/// `while read` misses a task depends on the task's last byte, so `NewlineGuard` gives that warning in the worker.
+/// `CommandScript` finds the command's script, and `ShellScript` says how that script expects its input. A mistake that the
+/// command line proves is refused, and one that only a task or a run can show parks that task. `--stdin` says that the
+/// command is right, except where the cure does no harm to a right command.
 struct CommandAdvice {
+  /// The end of the advice on a mistake that may be none.
+  static let overrideAdvice: String = "if the command is right, add --stdin"
+
   private let work: WorkSettings
   private let command: [String]
   private let script: CommandScript?
@@ -23,53 +27,68 @@ struct CommandAdvice {
 
   /// Why the command would miss every task, or nil if no reason is known.
   var reasonForLoss: String? {
-    if let reason = PlaceholderAdvice(work: work, command: command, script: script).warning { return reason }
+    if let reason = PlaceholderAdvice(work: work, command: command, script: script).reasonForLoss {
+      return reason
+    }
     // A resident command has to report a result for each task, so it cannot miss one silently.
     guard work.residentFormat == nil else { return nil }
     if passesTaskAsArgument {
-      return taskAsArgumentZeroWarning ?? emptyInputWarning ?? ignoredArgumentWarning
+      return taskAsArgumentZeroReason ?? emptyInputReason ?? ignoredArgumentReason
     }
-    return taskAsKeystrokesWarning ?? missingArgumentWarning
+    return taskAsKeystrokesReason ?? missingArgumentReason
   }
 
-  /// Whether the command would miss a task on its stdin that does not end with a newline.
-  var skipsUnterminatedLine: Bool {
-    hasTaskOnInput && script?.shellScript?.skipsUnterminatedLine == true
+  /// The newlines without which the script would miss a line of its task; nil if it needs none.
+  var newlineRequirement: Command.Options.NewlineRequirement? {
+    guard isStdinInDoubt, let shell = script?.shellScript, shell.skipsUnterminatedLine else { return nil }
+    let problem = shell.hasReadLoop ? "'while read' skips a last line" : "'read' fails on a last line"
+    let cure = "write: \(shell.hasReadLoop ? "while " : "")read -r line || [ -n \"$line\" ]"
+    return Command.Options.NewlineRequirement(
+      coversAllLines: shell.hasReadLoop,
+      reason:
+        "the task has no final newline, and the script's \(problem) without one (\(cure); \(Self.overrideAdvice))"
+    )
   }
 
-  var hasReadLoop: Bool { script?.shellScript?.hasReadLoop == true }
-
-  /// The warning before the first task that has no newline at its end, if `skipsUnterminatedLine` is true.
-  var unterminatedLineWarning: String {
-    let problem = hasReadLoop ? "'while read' skips a last line" : "'read' fails on a last line"
-    return "the script's \(problem) without a newline, and this task ends without one "
-      + "(write: \(hasReadLoop ? "while " : "")read -r line || [ -n \"$line\" ])"
+  /// Why a task is not done if the script succeeds without reading its stdin; nil if the script may ignore its task.
+  ///
+  /// Only the run can judge a script that takes whatever arguments there are, because many such scripts are wrappers.
+  var unreadStdinReason: String? {
+    guard isStdinInDoubt, let script, case .all(let arguments) = script.missingArgument else { return nil }
+    return "the script uses \(arguments), and has not read the task on its stdin "
+      + "(\(argumentAdvice(for: script)); \(Self.overrideAdvice))"
   }
 
   private var passesTaskAsArgument: Bool {
     work.command.passesBodyAsArgument || work.command.replacesPlaceholders
   }
+  /// Whether a process gets its task only on stdin, and neither `--stdin` nor a result line says that it is read there.
+  private var isStdinInDoubt: Bool {
+    !passesTaskAsArgument && !work.command.alsoPassesBodyOnStdin && work.residentFormat == nil
+  }
   private var hasTaskOnInput: Bool { !passesTaskAsArgument || work.command.alsoPassesBodyOnStdin }
 
   // MARK: The task is on stdin
 
-  /// The warning for a script that uses arguments and gets none, unless `--stdin` says that the script reads its task.
+  /// The mistake of a script that needs its first argument, and gets none.
+  private var missingArgumentReason: String? {
+    guard isStdinInDoubt, let script, case .first(let argument) = script.missingArgument else { return nil }
+    return "the script uses \(argument), but the task is on its stdin "
+      + "(if the script reads it there, add --stdin; \(argumentAdvice(for: script)))"
+  }
+
+  /// Returns how to give a script its task as an argument.
   ///
-  /// The script may be right, and pass its stdin to a program. `--argument` alone would leave that program without a task.
-  private var missingArgumentWarning: String? {
-    guard !work.command.alsoPassesBodyOnStdin, let script, let argument = script.missingArgument else {
-      return nil
-    }
-    let problem = "the script uses \(argument), but the task is on its stdin"
+  /// The script may also pass its stdin to a program, which `--argument` alone would leave without a task.
+  private func argumentAdvice(for script: CommandScript) -> String {
     let isShellCode = script.isInline && script.shellScript != nil
     let code = isShellCode ? " -- sh -c '...' sh" : ""
     let readsKeystrokes = script.shellScript?.commands.contains { Self.readsKeystrokes($0.words) } == true
     let options = readsKeystrokes ? "--argument" : "--argument --stdin"
-    return
-      "\(problem) (if the script reads it there, add --stdin; to pass it as an argument, use \(options)\(code))"
+    return "to pass it as an argument, use \(options)\(code)"
   }
 
-  private var taskAsKeystrokesWarning: String? {
+  private var taskAsKeystrokesReason: String? {
     Self.readsKeystrokes(command) ? "ffmpeg reads the task on its stdin as keystrokes (add -nostdin)" : nil
   }
 
@@ -86,10 +105,10 @@ struct CommandAdvice {
 
   // MARK: The task is an argument
 
-  /// The warning for a task that is the first word after the code of `sh -c`.
+  /// The mistake of a task that is the first word after the code of `sh -c`.
   ///
   /// That word becomes `$0`, which neither `$1` nor `$@` includes.
-  private var taskAsArgumentZeroWarning: String? {
+  private var taskAsArgumentZeroReason: String? {
     guard let script, script.isInline, let shell = script.shellScript else { return nil }
     guard shell.requiredArgument != nil, !shell.usesArgumentZero else { return nil }
     let words = script.trailingWords
@@ -103,22 +122,23 @@ struct CommandAdvice {
     return "the code gets the task as $0: to have it as $1, add a word after the code (\(example))"
   }
 
-  /// The warning for a script that reads lines from stdin and uses no argument, although the task is only an argument.
-  private var emptyInputWarning: String? {
+  /// The mistake of a script that reads lines from stdin and uses no argument, although the task is only an argument.
+  private var emptyInputReason: String? {
     guard !hasTaskOnInput, let shell = script?.shellScript, shell.skipsUnterminatedLine,
       !shell.usesAnyArgument
     else { return nil }
     let replaceOption = work.command.replacement == .bodyAndFields ? "--fields" : "-I"
     let option = work.command.passesBodyAsArgument ? "--argument" : replaceOption
-    return "the script reads its stdin, which is empty with \(option) (use \"$1\" in the script)"
+    return "the script reads its stdin, which is empty with \(option) "
+      + "(use \"$1\" in the script; \(Self.overrideAdvice))"
   }
 
-  /// The warning for the code of `sh -c` that never looks at its task.
+  /// The mistake of the code of `sh -c` that never looks at its task.
   ///
   /// The usual cause is code in double quotes, whose `$1` the user's own shell has replaced with nothing. The signs
   /// of that are a word for `$0`, a space at the end of the code, or only programs such as rm(1). Without them, the code may
   /// run a program that needs only the task's variables.
-  private var ignoredArgumentWarning: String? {
+  private var ignoredArgumentReason: String? {
     guard !hasTaskOnInput, let script, script.isInline, script.shellScript?.mayFindTask == false else {
       return nil
     }
@@ -130,7 +150,7 @@ struct CommandAdvice {
       !script.trailingWords.isEmpty || code.hasSuffix(" ") || isPlain,
       wordsThroughCode.allSatisfy({ work.firstPlaceholder(in: $0) == nil })
     else { return nil }
-    return
-      "the code uses no argument, so it never sees the task (use \"$1\", inside single quotes: ... -c '... \"$1\"' sh)"
+    return "the code uses no argument, so it never sees the task "
+      + "(use \"$1\", inside single quotes: ... -c '... \"$1\"' sh; \(Self.overrideAdvice))"
   }
 }

@@ -13,21 +13,12 @@ struct FieldAdvice {
   /// The texts between the braces: of `{name}` without `--fields`, and of `{{name}}` with it.
   let placeholders: [String]
   private let replacesFields: Bool
-  /// Whether `-I` keeps the task from the command's stdin, although no argument gets the task.
-  private let hidesTask: Bool
-
-  /// The `placeholders` for which a matching field is an error, because the command cannot see its task at all.
-  var refusedPlaceholders: [String] { hidesTask ? placeholders : [] }
 
   init(_ settings: Settings) {
     let work = settings.work
     let command = settings.operands
     let replacesFields = work.command.replacement == .bodyAndFields
     self.replacesFields = replacesFields
-    hidesTask =
-      work.command.replacement == .body && !work.command.passesBodyAsArgument
-      && !work.command.alsoPassesBodyOnStdin
-      && command.dropFirst().allSatisfy { work.firstPlaceholder(in: $0) == nil }
     let allowsFields = work.batchSize == nil && work.residentFormat == nil
     let hasOwnNames = command.contains { Self.programsWithOwnNames.contains(CommandScript.basename(of: $0)) }
     guard allowsFields, !hasOwnNames, !work.command.alsoPassesBodyOnStdin else {
@@ -39,12 +30,12 @@ struct FieldAdvice {
     placeholders = words.flatMap { replacesFields ? Self.escapedNames(in: $0) : Self.names(in: $0) }
   }
 
-  /// Returns the warning for one of `placeholders` that has turned out to name a field.
-  func warning(about placeholder: String) -> String {
+  /// Returns why the command must not run, if one of `placeholders` has turned out to name a field.
+  func reasonForLoss(of placeholder: String) -> String {
     let name = Quoted.escaped(placeholder)
     let cure = replacesFields ? "write {\(name)} instead of {{\(name)}}" : "use --fields"
     return "the command gets '{\(name)}' as it is, although the task has such a field "
-      + "(for its value, \(cure); if the command is right, add --stdin)"
+      + "(for its value, \(cure); \(CommandAdvice.overrideAdvice))"
   }
 
   private static func names(in word: String) -> [String] {

@@ -3,7 +3,7 @@ internal import WorkQueue
 
 /// Finds the braces in a worker's command that look like placeholders, but would reach the command as they are.
 ///
-/// The command line alone decides these warnings; `FieldAdvice` has those that depend on a task.
+/// The command line alone shows these mistakes; `FieldAdvice` has those that depend on a task.
 struct PlaceholderAdvice {
   /// The programs that have placeholders of their own, or other uses for `{}`.
   private static let programsWithBraces: Set<String> = [
@@ -17,31 +17,41 @@ struct PlaceholderAdvice {
   ]
   private static let fieldsAdvice: String = "for a field of a JSON task, use --fields"
 
+  private typealias Mistake = (problem: String, cure: String)
+
   let work: WorkSettings
   let command: [String]
   let script: CommandScript?
 
   /// Why every task would get the same argument; nil if no reason is known, or if the command can read its task (`--stdin`).
-  var warning: String? {
-    guard !work.command.alsoPassesBodyOnStdin else { return nil }
-    guard work.command.replacesPlaceholders else { return missingOptionWarning }
+  var reasonForLoss: String? {
+    guard !work.command.alsoPassesBodyOnStdin, let mistake else { return nil }
+    return "\(mistake.problem) (\(mistake.cure); \(CommandAdvice.overrideAdvice))"
+  }
+
+  private var mistake: Mistake? {
+    guard work.command.replacesPlaceholders else { return missingOptionMistake }
     let arguments = command.dropFirst()
     let hasPlaceholder = arguments.contains { work.firstPlaceholder(in: $0) != nil }
     guard work.command.replacement == .body else {
-      return hasPlaceholder
-        ? nil : "--fields has no effect: no argument contains a placeholder such as {name}"
+      let problem = "--fields has no effect: no argument contains a placeholder such as {name}"
+      return hasPlaceholder ? nil : (problem, "add one, or leave out --fields")
     }
     let guesses = arguments.map { Placeholders(in: $0.octets, withFields: true) }
     guard hasPlaceholder else {
-      let name = guesses.flatMap(\.fieldNames).first(where: Self.looksLikeName)
-      let hint = name.map { ", and '{\($0)}' stays as it is (\(Self.fieldsAdvice))" } ?? ""
-      return "--replace has no effect: no argument contains {}\(hint)"
+      let problem = "--replace has no effect: no argument contains {}"
+      guard let name = guesses.flatMap(\.fieldNames).first(where: Self.looksLikeName) else {
+        return (problem, "add {} for the task, or leave out -I")
+      }
+      return ("\(problem), and '{\(name)}' stays as it is", Self.fieldsAdvice)
     }
     guard hasProgramWithoutTemplates, let name = guesses.lazy.compactMap(Self.unknownNameInPath).first else {
       return nil
     }
-    return "--replace does not know '{\(name)}', and leaves it in the path "
-      + "(use {}, {/}, {//}, {.} or {/.}; \(Self.fieldsAdvice))"
+    return (
+      "--replace does not know '{\(name)}', and leaves it in the path",
+      "use {}, {/}, {//}, {.} or {/.}; \(Self.fieldsAdvice)"
+    )
   }
 
   private var hasProgramWithoutTemplates: Bool {
@@ -49,10 +59,12 @@ struct PlaceholderAdvice {
     return Self.names(anyOf: Self.plainPrograms, in: Array(program))
   }
 
-  private var missingOptionWarning: String? {
+  private var missingOptionMistake: Mistake? {
     if let word = Self.pathWithPlaceholder(in: command) {
       let value = word.placeholder == "{}" ? "the task" : "a part of the task"
-      return "the command gets '\(word.text)' as it is: -I replaces \(word.placeholder) with \(value)"
+      return (
+        "the command gets '\(word.text)' as it is", "to replace \(word.placeholder) with \(value), add -I"
+      )
     }
     guard let script, script.isInline, let shell = script.shellScript else { return nil }
     // A script that prints `{}` probably prints JSON.
@@ -60,8 +72,10 @@ struct PlaceholderAdvice {
     guard let word = commands.lazy.compactMap({ Self.pathWithPlaceholder(in: $0.words) }).first else {
       return nil
     }
-    return "the script gets \(word.placeholder) as it is "
-      + "(to have the task as $1, use -I -- sh -c '... \"$1\"' sh \(word.placeholder))"
+    return (
+      "the script gets \(word.placeholder) as it is",
+      "to have the task as $1, use -I -- sh -c '... \"$1\"' sh \(word.placeholder)"
+    )
   }
 
   /// Returns the first word that is a placeholder of `-I` or a path with one, unless the program has its own use for braces.

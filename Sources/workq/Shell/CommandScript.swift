@@ -14,17 +14,33 @@ struct CommandScript {
 
   /// The names by which a language other than the shell's refers to the arguments and to stdin.
   struct Language {
+    let firstArgument: String
     let argumentExpressions: [String]
     let stdinExpressions: [String]
   }
 
+  /// How a script uses arguments, each case with the expression by which it does so.
+  enum ArgumentUse: Equatable {
+    /// The script needs its first argument.
+    case first(String)
+    /// The script takes whatever arguments there are, and so may need none.
+    case all(String)
+  }
+
   private static let languages: [String: Language] = [
-    "node": Language(argumentExpressions: ["process.argv"], stdinExpressions: ["stdin", "readFileSync(0"]),
-    "perl": Language(argumentExpressions: ["@ARGV", "$ARGV["], stdinExpressions: ["STDIN", "<>"]),
-    "php": Language(argumentExpressions: ["$argv"], stdinExpressions: ["STDIN", "php://stdin"]),
+    "node": Language(
+      firstArgument: "process.argv[2]", argumentExpressions: ["process.argv"],
+      stdinExpressions: ["stdin", "readFileSync(0"]),
+    "perl": Language(
+      firstArgument: "$ARGV[0]", argumentExpressions: ["@ARGV", "$ARGV["], stdinExpressions: ["STDIN", "<>"]),
+    "php": Language(
+      firstArgument: "$argv[1]", argumentExpressions: ["$argv"], stdinExpressions: ["STDIN", "php://stdin"]),
     "python": Language(
-      argumentExpressions: ["sys.argv"], stdinExpressions: ["stdin", "input(", "open(0", "os.read(0"]),
-    "ruby": Language(argumentExpressions: ["ARGV"], stdinExpressions: ["STDIN", "$stdin", "gets", "ARGF"]),
+      firstArgument: "sys.argv[1]", argumentExpressions: ["sys.argv"],
+      stdinExpressions: ["stdin", "input(", "open(0", "os.read(0"]),
+    "ruby": Language(
+      firstArgument: "ARGV[0]", argumentExpressions: ["ARGV"],
+      stdinExpressions: ["STDIN", "$stdin", "gets", "ARGF"]),
   ]
   /// The programs that run the rest of their command line with the same stdin.
   private static let launchers: Set<String> = ["env", "ionice", "nice", "nohup", "stdbuf", "timeout"]
@@ -89,19 +105,24 @@ struct CommandScript {
     return script
   }
 
-  /// The expression by which the script uses arguments, if it gets none and does not seem to read stdin.
-  var missingArgument: String? {
+  /// How the script uses arguments, if it gets none and does not seem to read stdin.
+  var missingArgument: ArgumentUse? {
     switch source {
     case .shell(let script):
       let argumentCount = trailingWords.count - (isInline ? 1 : 0)
       guard argumentCount <= 0, !script.mayRunWithoutArguments else { return nil }
-      return script.requiredArgument
+      return script.requiredArgument.map { $0 == "$1" ? .first($0) : .all($0) }
     case .other(let language, let text):
       let readsStdin = language.stdinExpressions.contains { text.contains($0.utf8) }
       guard trailingWords.isEmpty, !readsStdin else { return nil }
       // `sys.argv[0]` is the name of a Python script, and not an argument.
       let code = text.replacing("sys.argv[0]".utf8, with: [])
-      return language.argumentExpressions.first { code.contains($0.utf8) }
+      // Any other use, such as `len(sys.argv)`, may find out that the first argument is missing.
+      let otherCode = code.replacing(language.firstArgument.utf8, with: [])
+      if let expression = language.argumentExpressions.first(where: { otherCode.contains($0.utf8) }) {
+        return .all(expression)
+      }
+      return otherCode == code ? nil : .first(language.firstArgument)
     }
   }
 

@@ -1,6 +1,6 @@
 /// Splits a POSIX shell script into words and operators.
 ///
-/// The tokens only serve to warn about a script, so the lexer accepts any text and never fails. It skips
+/// The tokens only serve to find mistakes in a script, so the lexer accepts any text and never fails. It skips
 /// comments and the bodies of here-documents.
 struct ShellLexer {
   enum Token: Equatable {

@@ -117,8 +117,16 @@ struct ShellParser {
     var command = ShellCommand()
     var substituted: [ShellCommand] = []
     var isRedirectionTarget = false
+    var isOutputRedirection = false
     while let token = tokens.first {
       switch token {
+      case .control("(") where isRedirectionTarget:
+        // In a process substitution, the commands of `>(…)` read a pipe, and those of `<(…)` the script's stdin.
+        var inner = parseProcessSubstitution()
+        if isOutputRedirection { Self.replaceInput(of: &inner) }
+        substituted += inner
+        isRedirectionTarget = false
+        continue
       case .control:
         return substituted + [command]
       case .redirection(let replacesStandardInput):
@@ -126,6 +134,7 @@ struct ShellParser {
         let keepsInput = isWord("0", at: 1) || word(at: 1)?.contains("/dev/stdin") == true
         if replacesStandardInput, !keepsInput { command.inheritsInput = false }
         isRedirectionTarget = true
+        isOutputRedirection = !replacesStandardInput
       case .word(let word):
         let isAssignment = command.words.isEmpty && word.text.contains("=")
         if !isRedirectionTarget, !isAssignment { command.words.append(word.text) }
@@ -142,6 +151,14 @@ struct ShellParser {
       tokens.removeFirst()
     }
     return substituted + [command]
+  }
+
+  /// Parses a list in parentheses; the redirections after it belong to the enclosing command.
+  private mutating func parseProcessSubstitution() -> [ShellCommand] {
+    tokens.removeFirst()
+    depth += 1
+    defer { depth -= 1 }
+    return parseList(until: ")")
   }
 
   private func word(at offset: Int) -> String? {

@@ -1,6 +1,6 @@
 /// Finds out whether a POSIX shell script expects its input in its arguments or on stdin.
 ///
-/// The properties are heuristics for warnings. Where the text is inconclusive, they lead to no warning.
+/// The properties are heuristics by which the worker keeps tasks. Where the text is inconclusive, the script runs.
 struct ShellScript {
   private static let testCommands: Set<String> = ["[", "[[", "test"]
 
@@ -17,16 +17,17 @@ struct ShellScript {
 
   // MARK: Arguments
 
-  /// The first of `$1`, `$@` and `$*` that the script uses without a default value.
+  /// `$1` if the script uses it without a default value, or else the first of `$@` and `$*` that the script uses so.
   var requiredArgument: String? {
-    let functions = Set(commands.compactMap(\.enclosingFunction))
-    let functionsWithArguments = Set(
-      commands.filter { Self.requiredArgument(of: $0) != nil }.compactMap(\.enclosingFunction))
-    // `main "$@"` is an idiom, and says nothing unless `main` uses its arguments.
-    let functionsWithoutArguments = functions.subtracting(functionsWithArguments)
-    return topLevelCommands.lazy
-      .filter { !functionsWithoutArguments.contains($0.name) }
-      .compactMap(Self.requiredArgument(of:)).first
+    let bodies = Dictionary(grouping: commands, by: \.enclosingFunction)
+    let arguments: [String] = (bodies[nil] ?? []).flatMap { command -> [String] in
+      let passed: [String] = Self.requiredArguments(of: command)
+      guard !passed.isEmpty, let body = bodies[command.name] else { return passed }
+      // `main "$@"` is an idiom, and says only as much as `main` says by using its arguments.
+      let used: [String] = body.flatMap(Self.requiredArguments(of:))
+      return used.isEmpty ? [] : passed + used
+    }
+    return arguments.contains("$1") ? "$1" : arguments.first
   }
 
   /// Whether the script may work without arguments, although it uses them.
@@ -61,18 +62,15 @@ struct ShellScript {
     return (["WORKQ_", "ARGV", "argv"] + parameters).contains { text.contains($0.utf8) }
   }
 
-  private var topLevelCommands: [ShellCommand] { commands.filter { $0.enclosingFunction == nil } }
-
-  private static func requiredArgument(of command: ShellCommand) -> String? {
+  private static func requiredArguments(of command: ShellCommand) -> [String] {
     // A test such as `[ "$1" = --verbose ]` checks for an option, which may be absent.
-    guard !testCommands.contains(command.name) else { return nil }
-    for parameter in command.parameters {
-      guard let name = parameter.first, "1@*".contains(name) else { continue }
+    guard !testCommands.contains(command.name) else { return [] }
+    return command.parameters.compactMap { parameter in
+      guard let name = parameter.first, "1@*".contains(name) else { return nil }
       // `${1:-x}`, `${1=x}` and `${1+x}` expect that `$1` may be unset, and `${1:?}` fails if it is.
       let modifier = parameter.dropFirst().first { $0 != ":" }
-      if modifier.map("-=+?0123456789".contains) != true { return "$\(name)" }
+      return modifier.map("-=+?0123456789".contains) == true ? nil : "$\(name)"
     }
-    return nil
   }
 
   // MARK: Standard input

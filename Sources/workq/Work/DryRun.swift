@@ -16,28 +16,31 @@ struct DryRun {
   }
 
   func run() throws {
-    let options = try settings.work.workerOptions(for: settings.connection.queueName(), settings: settings)
+    let advice = CommandAdvice(settings)
+    try WorkerRefusal.throwIfTasksWouldBeLost(advice: advice, settings: settings)
+    let queue = try settings.connection.queueName()
+    let options = try settings.work.workerOptions(for: queue, advice: advice, settings: settings)
     guard let command = options.command else { preconditionFailure("--dry-run is refused without a command") }
     let preview = CommandPreview(command: command, policy: options.retryPolicy)
     let wantedCount = options.limits.maxTaskCount ?? Self.defaultTaskCount
     var steps: [CommandPreview.Step] = []
-    var firstTask: Delivery?
     var shownCount = 0
     var readyCount = 0
     try settings.withBrowser { browser in
       for queue in options.queues where shownCount < wantedCount {
         let (listing, waiting) = try list(
           queue, taskCount: wantedCount - shownCount, with: preview, browser: browser)
-        if firstTask == nil, let task = waiting.tasks.first {
-          try throwIfWorkerWouldRefuse(firstTask: task)
-          firstTask = task
+        if shownCount == 0, let firstTask = waiting.tasks.first,
+          let placeholder = TaskFields.first(of: options.unreplacedPlaceholders, in: firstTask.message.body)
+        {
+          throw WorkerRefusal.failure(forUnreplaced: placeholder, settings: settings)
         }
         shownCount += listing.taskCount
         readyCount += waiting.readyCount
         for step in listing.steps { report(step, queue: queue) }
         steps += listing.steps
       }
-      warnAboutCommand(steps: steps, firstTask: firstTask)
+      warnIfCommandCannotRun()
     }
 
     if shownCount == 0 { console.warning("no task waits in \(options.quotedQueueNames)") }
@@ -106,32 +109,10 @@ struct DryRun {
     }
   }
 
-  private func throwIfWorkerWouldRefuse(firstTask: Delivery) throws(Failure) {
-    let placeholders: [String] = FieldAdvice(settings).refusedPlaceholders
-    guard let reason = FieldGuard.refusal(of: placeholders, firstTask: firstTask.message) else { return }
-    throw Failure(.configuration, message: reason)
-  }
-
-  /// Gives the warnings of a real run, without their delay because no task is at risk.
-  private func warnAboutCommand(steps: [CommandPreview.Step], firstTask: Delivery?) {
-    if let program = settings.operands.first {
-      do throws(Failure) { try Work.checkExecutable(program, console: console) } catch {
-        console.alwaysWarn(error.message)
-      }
+  private func warnIfCommandCannotRun() {
+    guard let program = settings.operands.first else { return }
+    do throws(Failure) { try Work.checkExecutable(program, console: console) } catch {
+      console.alwaysWarn(error.message)
     }
-    let advice = CommandAdvice(settings)
-    let hasUnterminatedInput = steps.contains { step in
-      guard case .run(_, _, let stdin) = step, let last = stdin?.last else { return false }
-      guard advice.hasReadLoop || stdin?.contains(UInt8(ascii: "\n")) == false else { return false }
-      return last != UInt8(ascii: "\n") && last != 0
-    }
-    if let reason = advice.reasonForLoss { return console.warning(reason) }
-    let fieldAdvice = FieldAdvice(settings)
-    if let firstTask,
-      let placeholder = TaskFields.first(of: fieldAdvice.placeholders, in: firstTask.message.body)
-    {
-      console.warning(fieldAdvice.warning(about: placeholder))
-    }
-    if hasUnterminatedInput, advice.skipsUnterminatedLine { console.warning(advice.unterminatedLineWarning) }
   }
 }

@@ -33,6 +33,9 @@ struct RunVerdict {
   }
 
   private func throwIfCommandCannotWork() throws(Failure) {
+    if case .unreplacedField(let placeholder) = reason {
+      throw WorkerRefusal.failure(forUnreplaced: placeholder, settings: settings)
+    }
     if case .unrunnable(let cause, let isTemporary) = reason {
       throw Failure(
         isTemporary ? .temporaryFailure : .configuration, message: "\(cause); its task is requeued")

@@ -98,8 +98,9 @@ extension Work {
         .flag(
           "stdin", summary: "With --argument, --replace or --fields: pass the task on stdin, too",
           details: """
-            It also tells workq that the command reads stdin, so workq does not warn about placeholders such as \
-            `{}`, or about a script that uses `$1`.
+            It also says that the command is right, so workq no longer refuses a placeholder such as `{}` or a \
+            script that uses `$1`, and parks no task that the script seems to miss; see MISTAKES THAT THE WORKER \
+            CATCHES in workq-work(1).
             """
         ) { $0.work.command.alsoPassesBodyOnStdin = true },
         .flag(
@@ -160,7 +161,8 @@ extension Work {
         ) { $0.work.passesURL = true },
         .flag(
           "fake", summary: "Simulate work: one second per dot in the task",
-          details: "This is the default without a command."
+          details:
+            "Without a command, this is the default on the tutorial's queues, `task_queue` and `hello`."
         ) { $0.work.hasFakeOption = true },
         .value(
           "dot", valueName: "duration", default: "1s", summary: "Duration of simulated work for each dot",

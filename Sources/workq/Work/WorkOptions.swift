@@ -21,7 +21,8 @@ extension Work {
         task: it moves it to the failed queue, with headers that say why.
         If the worker dies, the broker redelivers its tasks to another worker. If the command cannot be run, \
         the worker exits with 78. Outside a terminal, it does so only when it gets its first task. Without a \
-        command, workq only simulates work, as in RabbitMQ's tutorial: tasks are removed without being done.
+        command, workq only simulates work, as in RabbitMQ's tutorial: tasks are removed without being done. \
+        On a queue other than task_queue and hello, that needs --fake.
         The command finds the task's properties in its environment (WORKQ_QUEUE, WORKQ_MESSAGE_ID, \
         WORKQ_ATTEMPT, WORKQ_HEADER_NAME and others). 200 ms after the command exits, workq kills what it has \
         left running. --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.

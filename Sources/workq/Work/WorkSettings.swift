@@ -2,7 +2,7 @@ internal import AMQP
 internal import SystemSupport
 internal import WorkQueue
 
-/// The values of the options of `workq work`, from which `workerOptions(for:settings:)` derives the worker's options.
+/// The values of the options of `workq work`, from which `workerOptions(for:advice:settings:)` derives the worker's options.
 struct WorkSettings: Equatable {
   /// With `--no-ack`, the default prefetch is this many times the number of tasks that can run at once.
   private static let noAckPrefetchFactor: Int = 10
@@ -243,7 +243,9 @@ struct WorkSettings: Equatable {
   // MARK: The worker's options
 
   /// Returns the options of a worker for this queue and the additional queues, with all defaults filled in.
-  func workerOptions(for queue: String, settings: Settings) throws(Failure) -> Worker.Options {
+  func workerOptions(for queue: String, advice: CommandAdvice, settings: Settings) throws(Failure)
+    -> Worker.Options
+  {
     var options = worker
     options.queues = [queue] + additionalQueues
     options.consumerTag = "workq-\(ConnectionSettings.hostAndPID)"
@@ -253,7 +255,10 @@ struct WorkSettings: Equatable {
     options.retryPolicy.maxDelay = max(options.retryPolicy.maxDelay, options.retryPolicy.initialDelay)
     try checkQueueNames(in: options)
     options.newQueueType = try settings.connection.newQueueType()
-    if runsTasksInShell || !settings.operands.isEmpty { options.command = try commandOptions(settings) }
+    if runsTasksInShell || !settings.operands.isEmpty {
+      options.command = try commandOptions(settings, advice: advice)
+    }
+    options.unreplacedPlaceholders = FieldAdvice(settings).placeholders
     return options
   }
 
@@ -270,7 +275,8 @@ struct WorkSettings: Equatable {
     return requestedPrefetch == 0 ? maxPrefetch : min(requestedPrefetch, maxPrefetch)
   }
 
-  private func commandOptions(_ settings: Settings) throws(Failure) -> Command.Options {
+  private func commandOptions(_ settings: Settings, advice: CommandAdvice) throws(Failure) -> Command.Options
+  {
     var command = command
     command.program = runsTasksInShell ? .shell : .arguments(settings.operands.map(\.octets))
     command.environment = passesURL ? Environment.all : settings.connection.environmentWithoutURL
@@ -296,7 +302,10 @@ struct WorkSettings: Equatable {
     if let directory = Environment["TMPDIR"] { command.temporaryDirectory = directory }
     // A command that opens stdin again by its path gets a file offset of its own, so workq would not see its reads.
     let reopensStdin = settings.operands.contains { $0.contains("/dev/stdin") || $0.contains("/dev/fd/0") }
-    command.detectsUnreadStdin = Console.stderrIsTerminal && !settings.output.isQuiet && !reopensStdin
+    let showsNotes = Console.stderrIsTerminal && !settings.output.isQuiet
+    command.unreadStdinReason = advice.unreadStdinReason
+    command.detectsUnreadStdin = (showsNotes || command.unreadStdinReason != nil) && !reopensStdin
+    command.newlineRequirement = advice.newlineRequirement
     return command
   }
 

@@ -1,5 +1,6 @@
 import TestSupport
 import Testing
+import WorkQueue
 
 @testable import workq
 
@@ -88,6 +89,7 @@ import Testing
     let advice = CommandAdvice(settings)
     #expect(settings.warnings == [])
     #expect(advice.reasonForLoss == nil)
-    #expect(!advice.skipsUnterminatedLine)
+    #expect(advice.newlineRequirement == nil)
+    #expect(advice.unreadStdinReason == nil)
   }
 }

@@ -2,6 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
+@testable import WorkQueue
 @testable import workq
 
 /// Which commands of a worker would succeed without seeing their task, judged by their text.
@@ -20,18 +21,36 @@ import Testing
   }
 
   @Test(arguments: [
-    (#"for f in "$@"; do gzip "$f"; done"#, "$@"), ("gzip $1", "$1"), ("echo ${1%.txt}", "$1"),
-    (#"[ -f "$1" ] && gzip "$1""#, "$1"), ("cp $* out", "$*"),
-    (#"while read -r x; do echo $x; done <"$1""#, "$1"),
-    (#"x="$(basename "$1")"; echo $x"#, "$1"), ("x=`basename $1`", "$1"), ("for f; do gzip $f; done", "$@"),
-    (#"main() { gzip "$1"; }; main "$@""#, "$@"), ("cat <<END\nit's\nEND\nrm -f $1", "$1"),
-    (#"ls "$1" | while read -r x; do echo $x; done"#, "$1"),
+    "gzip $1", "echo ${1%.txt}", #"[ -f "$1" ] && gzip "$1""#, #"while read -r x; do echo $x; done <"$1""#,
+    #"x="$(basename "$1")"; echo $x"#, "x=`basename $1`", #"main() { gzip "$1"; }; main "$@""#,
+    "cat <<END\nit's\nEND\nrm -f $1", #"ls "$1" | while read -r x; do echo $x; done"#,
+    #"echo "$@"; gzip "$1""#,
+    #"exec 2> >(while read -r x; do logger "$x"; done); gzip "$1""#,
   ])
-  func `a script that uses arguments which it does not get would lose its tasks`(
-    script: String, argument: String
-  ) throws {
-    let warning = "the script uses \(argument), but the task is on its stdin"
-    try expectReason([], ["sh", "-c", script], contains: warning)
+  func `a script that needs an argument which it does not get is refused`(script: String) throws {
+    try expectReason([], ["sh", "-c", script], contains: "the script uses $1, but the task is on its stdin")
+  }
+
+  @Test(arguments: [
+    (["sh", "-c", #"for f in "$@"; do gzip "$f"; done"#], "$@"), (["sh", "-c", "cp $* out"], "$*"),
+    (["sh", "-c", "for f; do gzip $f; done"], "$@"),
+    (["sh", "-c", #"main() { gzip "$@"; }; main "$@""#], "$@"),
+    (["python3", "-c", "import sys; print(sys.argv[1:])"], "sys.argv"),
+    (["python3", "-c", "import sys; len(sys.argv) > 1 and print(sys.argv[1])"], "sys.argv"),
+    (["perl", "-e", "unlink @ARGV"], "@ARGV"),
+  ])
+  func `a script that takes whatever arguments there are is judged by its run`(
+    command: [String], arguments: String
+  )
+    throws
+  {
+    try expect(reason([], command), equals: nil)
+    let reason = try #require(try advice([], command).unreadStdinReason)
+    #expect(reason.contains("the script uses \(arguments), and has not read the task"))
+    #expect(reason.contains("use --argument --stdin"))
+    for option in ["--stdin", "--argument", "--resident"] {
+      try expect(advice([option], command).unreadStdinReason, equals: nil)
+    }
   }
 
   @Test(arguments: [
@@ -52,12 +71,14 @@ import Testing
     "set -uo pipefail; read x; date", "set -e; if ! read -r x; then :; fi; echo $x",
     #"set -e; if ! read x && [ -z "$x" ]; then exit; fi"#, "set -e; ! read x; echo $x",
     "set -e; x=$(read -r line; echo $line)", "set -e; if [ -t 0 ]; then read -r answer; fi; date",
-    "set -e; test -t 0 && read -r answer; date",
+    "set -e; test -t 0 && read -r answer; date", "exec 2> >(while read x; do :; done); cat",
+    "log() { while read x; do :; done; }; sort > >(log) 2> >(log)", "tee >(while read x; do :; done)",
   ])
   func `a script that can find its task, or needs none, is left alone`(script: String) throws {
     let advice = try advice([], ["bash", "-c", script])
     #expect(advice.reasonForLoss == nil)
-    #expect(!advice.skipsUnterminatedLine)
+    #expect(advice.newlineRequirement == nil)
+    #expect(advice.unreadStdinReason == nil)
   }
 
   @Test(arguments: [
@@ -67,13 +88,15 @@ import Testing
     #"main() { while read x; do :; done; }; main "$@""#, "while :; do read x || break; done",
     #"while IFS=$(printf '\t') read a b; do :; done"#,
     "while :; do if ! read x; then break; fi; done", "x=$(while read y; do echo $y; done)",
+    "while read x; do :; done > >(tee log)", "sort <(while read x; do echo $x; done)",
   ])
   func `a loop that reads lines from stdin would skip a task without a newline`(script: String) throws {
     let command = ["bash", "-c", script]
     try expect(reason([], command), equals: nil)
-    try #expect(advice([], command).skipsUnterminatedLine)
-    try #expect(advice(["--argument", "--stdin"], command + ["bash"]).skipsUnterminatedLine)
-    try #expect(!advice(["--argument"], command + ["bash"]).skipsUnterminatedLine)
+    try expect(advice([], command).newlineRequirement?.coversAllLines, equals: true)
+    for option in ["--stdin", "--argument", "--resident"] {
+      try expect(advice([option], command + ["bash"]).newlineRequirement, equals: nil)
+    }
   }
 
   @Test(arguments: [
@@ -84,15 +107,15 @@ import Testing
     ("-c", "x=$(read line && echo $line)"),
   ])
   func `a single read whose status counts needs a newline`(option: String, script: String) throws {
-    let advice = try advice([], ["sh", option, script])
-    #expect(advice.skipsUnterminatedLine)
-    #expect(advice.unterminatedLineWarning.contains("'read' fails"))
+    let requirement = try #require(try advice([], ["sh", option, script]).newlineRequirement)
+    #expect(!requirement.coversAllLines)
+    #expect(requirement.reason.contains("'read' fails"))
   }
 
   @Test func `finds the option -e in the first line of a script`() throws {
     let file = try TemporaryFile("#!/bin/sh -e\nread x\necho $x\n")
     try FileManager.default.setAttributes([.posixPermissions: 0o700], ofItemAtPath: file.path)
-    try #expect(advice([], [file.path]).skipsUnterminatedLine)
+    try #expect(advice([], [file.path]).newlineRequirement != nil)
   }
 
   @Test func `shell code that uses no argument never sees its task`() throws {
@@ -120,8 +143,9 @@ import Testing
   }
 
   @Test func `knows other languages, and whether the command line has arguments`() throws {
-    let code = "import sys; print(sys.argv)"
-    try expectReason([], ["python3", "-c", code], contains: "uses sys.argv")
+    let code = "import sys; print(sys.argv[1])"
+    try expectReason([], ["python3", "-c", code], contains: "uses sys.argv[1]")
+    try expectReason([], ["perl", "-e", "unlink $ARGV[0]"], contains: "uses $ARGV[0]")
     try expect(reason([], ["python3", "-c", code, "x"]), equals: nil)
     try expect(reason([], ["python3", "-c", code + "; sys.stdin"]), equals: nil)
     try expect(reason([], ["python3", "-c", code + "; os.read(0, 9)"]), equals: nil)
@@ -146,6 +170,7 @@ import Testing
       "sensible-pager is not installed"))
   func `a script that belongs to the system is left alone`() throws {
     try expect(reason([], ["/usr/bin/sensible-pager"]), equals: nil)
+    try expect(advice([], ["/usr/bin/sensible-pager"]).unreadStdinReason, equals: nil)
   }
 
   @Test func `the first word after a shell's code is not an argument`() throws {
@@ -163,6 +188,11 @@ import Testing
     try expect(reason([], ["ffmpeg", "-i", "-", "b"]), equals: nil)
   }
 
+  @Test func `--stdin does not lift a refusal whose cure harms no command`() throws {
+    try expectReason(["--stdin"], ["ffmpeg", "-i", "a", "b"], contains: "add -nostdin")
+    try expectReason(["--argument", "--stdin"], ["sh", "-c", #"echo "$1""#], contains: "as $0")
+  }
+
   @Test func `a placeholder needs -I, also in a script`() throws {
     try expectReason([], ["rm", "-f", "data/{}"], contains: "the command gets 'data/{}' as it is")
     try expectReason([], ["sh", "-c", "rm -f {}"], contains: "the script gets {} as it is")
@@ -178,12 +208,12 @@ import Testing
       let text = (0..<20).compactMap { _ in pieces.randomElement(using: &random) }.joined()
       #expect(ShellScript(Array(text.utf8)).commands.count <= text.utf8.count, "\(text)")
     }
-    for opening in ["(", "$(", "{ ", "f() "] {
+    for opening in ["(", "$(", "{ ", "f() ", ">("] {
       #expect(ShellScript(Array(String(repeating: opening, count: 20_000).utf8)).requiredArgument == nil)
     }
   }
 
-  @Test(arguments: [#"java -jar app.jar "$@""#, #"case "$1" in -h) echo usage; exit ;; esac; sendmail -t"#])
+  @Test(arguments: [#"java -jar app.jar "$1""#, #"case "$1" in -h) echo usage; exit ;; esac; sendmail -t"#])
   func `the advice keeps the stdin of a script that may read it, and --stdin silences it`(script: String)
     throws
   {
@@ -194,6 +224,6 @@ import Testing
 
   @Test func `the advice keeps the task away from the stdin of ffmpeg, unless that is its input`() throws {
     try expectReason([], ["sh", "-c", #"ffmpeg -i "$1" out.mp4"#], contains: "use --argument -- sh")
-    try expectReason([], ["sh", "-c", #"ffmpeg -i pipe:0 "$@" out.mp4"#], contains: "use --argument --stdin")
+    try expectReason([], ["sh", "-c", #"ffmpeg -i pipe:0 "$1""#], contains: "use --argument --stdin")
   }
 }

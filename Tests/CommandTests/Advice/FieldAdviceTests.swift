@@ -4,12 +4,12 @@ import WorkQueue
 
 @testable import workq
 
-/// Which names in braces cause a warning once the first task is known.
+/// Which names in braces stop a worker once the first task is known.
 @Suite(.units) struct FieldAdviceTests {
-  private func warning(_ line: String, task: String = #"{"File": "a.jpg", "name": "x"}"#) throws -> String? {
+  private func reason(_ line: String, task: String = #"{"File": "a.jpg", "name": "x"}"#) throws -> String? {
     let advice = FieldAdvice(
       try CommandLines.settings(["work"] + line.split(separator: " ").map(String.init)))
-    return TaskFields.first(of: advice.placeholders, in: Array(task.utf8)).map(advice.warning(about:))
+    return TaskFields.first(of: advice.placeholders, in: Array(task.utf8)).map(advice.reasonForLoss(of:))
   }
 
   @Test(arguments: [
@@ -19,8 +19,8 @@ import WorkQueue
     ("--fields -- cp {file} out/{{name}}", "write {name} instead of {{name}}"),
   ])
   func `names a field that is not replaced`(line: String, part: String) throws {
-    let warning = try warning(line)
-    #expect(warning?.contains(part) == true, "\(warning ?? "no warning")")
+    let reason = try reason(line)
+    #expect(reason?.contains(part) == true, "\(reason ?? "no refusal")")
   }
 
   @Test(arguments: [
@@ -31,10 +31,10 @@ import WorkQueue
     "--fields -- ./job {file} ${{name}}", "--fields -- mustache {file} {{{{name}}}}",
     "--fields --stdin -- ./job {file} {{name}}",
   ])
-  func `leaves other braces alone`(line: String) throws { try expect(warning(line), equals: nil) }
+  func `leaves other braces alone`(line: String) throws { try expect(reason(line), equals: nil) }
 
   @Test(arguments: ["file", #"["file"]"#, #"{"a": {"file": 1}}"#])
-  func `a task without the field causes no warning`(task: String) throws {
-    try expect(warning("-- rm -f {file}", task: task), equals: nil)
+  func `a task without the field causes no refusal`(task: String) throws {
+    try expect(reason("-- rm -f {file}", task: task), equals: nil)
   }
 }

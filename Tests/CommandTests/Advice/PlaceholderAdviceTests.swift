@@ -13,15 +13,16 @@ import Testing
   @Test(arguments: [
     ("-I -- touch x", "no argument contains {}"), ("-I -- touch out/{filename}", "use --fields"),
     ("-I -- mv {} out/{1}", "'{1}'"), ("-I -- mv {} {2}", "'{2}'"), ("-I -- mv {} out/{..}", "'{..}'"),
-    ("-I -- curl -o {name}.pdf {}", "'{name}'"), ("-- touch {.}.png", "-I replaces {.}"),
-    ("--argument -- cp -t out/{//}", "-I replaces {//}"),
+    ("-I -- curl -o {name}.pdf {}", "'{name}'"),
+    ("-- touch {.}.png", "to replace {.} with a part of the task, add -I"),
+    ("--argument -- cp -t out/{//}", "to replace {//} with a part of the task, add -I"),
     ("-- sh -c date;./{/}", "the script gets {/} as it is"),
     ("--fields -- echo {{a}}", "--fields has no effect"),
     ("--fields -- sh -c $1$2 {a} {b}", "the task as $0"),
   ])
-  func `warns about a guess that would use up the queue`(line: String, warning: String) throws {
+  func `refuses a guess that would use up the queue`(line: String, cure: String) throws {
     let reason = try reason(line)
-    #expect(reason?.contains(warning) == true, "\(reason ?? "no warning")")
+    #expect(reason?.contains(cure) == true, "\(reason ?? "no refusal")")
   }
 
   @Test(arguments: [
@@ -39,7 +40,7 @@ import Testing
     "-I -- touch x", "-I -- mv {} out/{name}", "-I -- mv {} {%}", "-- touch {.}.png", "-- sh -c date;./{/}",
     "--fields -- echo {{a}}",
   ])
-  func `--stdin silences each warning about a placeholder`(line: String) throws {
+  func `--stdin lifts each refusal of a placeholder`(line: String) throws {
     let settings = try CommandLines.settings(
       ["work", "--stdin"] + line.split(separator: " ").map(String.init))
     #expect(CommandAdvice(settings).reasonForLoss == nil)

@@ -101,12 +101,10 @@ import Testing
     #expect(refused.status == 64)
   }
 
-  @Test func `who forgets -I can stop before a task is lost`() throws {
+  @Test func `who forgets -I loses no task`() throws {
     try TestSupport.publish(["a", "b"], to: queue)
-    let worker = try Program.workq("work", queue, "--drain", "--", "rm", "-f", "{}").inTerminal().start()
-    try worker.waitForOutput("press Ctrl-C within 5 s to keep the tasks")
-    worker.signal(SIGTERM)
-    _ = try worker.end()
+    let result = try Program.workq("work", queue, "--drain", "--", "rm", "-f", "{}").inTerminal().run()
+    #expect(result.status == 64)
     try expectWaiting(in: queue, equals: 2)
   }
 
@@ -243,7 +241,7 @@ import Testing
     throws
   {
     let work = ["work", "-q", queue, "--drain", "--"]
-    let note = "the command gets '{}' as it is: -I replaces {} with the task"
+    let note = "the command gets '{}' as it is (to replace {} with the task, add -I"
     try #expect(seen(work + ["rm", "-f", "{}"]).contains(note))
     try #expect(!seen(work + ["xargs", "-I{}", "echo", "{}"]).contains(note))
   }
@@ -254,27 +252,10 @@ import Testing
     try #expect(seen(work).contains("the code gets the task as $0") == isTold)
   }
 
-  @Test func `a worker without its command names the tasks that it lost, with --quiet too`() throws {
-    for _ in 1...2 { try expect(publish("x").status, equals: 0) }
-    let result = try Program.workq("work", "-q", queue, "--drain", "--quiet").run()
-    #expect(result.status == 0)
-    #expect(result.error.contains("removed 2 tasks from '\(queue)' without doing them: "), "\(result.error)")
+  @Test func `an option for a command is refused without one`() throws {
     let refused = try Program.workq("work", "--drain", "--timeout", "5m").run()
     #expect(refused.status == 64)
     #expect(refused.error.contains("--timeout needs a command, after '--'"), "\(refused.error)")
-  }
-
-  @Test func `a worker without its command names the tasks that it lost when a second signal ends it`() throws
-  {
-    try expect(publish("-l", input: "x\n\(String(repeating: ".", count: 600))\n").status, equals: 0)
-    let running = try Program.workq("work", "-q", queue).start()
-    try running.waitForOutput("Received '...")
-    running.signal(SIGTERM)
-    try running.wait(for: .finishing(1))
-    running.signal(SIGTERM)
-    let result = try running.end()
-    #expect(result.status == 128 + SIGTERM)
-    #expect(result.error.contains("removed 1 task from '\(queue)' without doing it: "), "\(result.error)")
   }
 
   @Test func `failed names the tasks that have left no failed queue behind them, and wait`() throws {

@@ -2,97 +2,157 @@ import Foundation
 import TestSupport
 import Testing
 
-/// A worker warns before its command succeeds without seeing a task.
+/// A worker keeps the tasks that its command would finish without seeing them.
 @Suite(.live) struct MissedTaskTests {
   private static let readLoop: String = #"while read -r file; do echo "got $file"; done"#
   private static let argumentLoop: String = #"for file in "$@"; do echo "got $file"; done"#
-  private static let newlineWarning: String = "'while read' skips a last line without a newline"
+  private static let newlineReason: String = "'while read' skips a last line without one"
 
   private let queue: String = freshQueue("missed")
 
-  private func publish(bodies: String...) throws {
+  private func publish(bodies: String..., type: String = "classic") throws {
+    try Program.workq("declare", queue, "--type", type).succeed()
     for body in bodies { try Program.workq("publish", "-q", queue).succeed(input: Array(body.utf8)) }
   }
 
-  @Test(arguments: [
-    (readLoop, newlineWarning), (argumentLoop, "the script uses $@, but the task is on its stdin"),
-  ])
-  func `a script file that would miss its tasks is named once in a log, unless --quiet`(
-    script: String, warning: String
+  // MARK: The command line
+
+  @Test(
+    arguments: [
+      (["--argument", "--", "sh", "-c", argumentLoop], "the code gets the task as $0"),
+      (["-I", "--", "sh", "-c", #"echo "<$1>""#, "{}"], "the code gets the task as $0"),
+      (["--", "sh", "-c", "rm -f {}"], "the script gets {} as it is"),
+      (["--", "rm", "-f", "{}"], "the command gets '{}' as it is"),
+      (["--", "sh", "-c", #"echo "$1""#], "the script uses $1"),
+      (["-I", "--", "echo", "{Name}"], "use --fields"),
+    ], [["--drain"], ["--quiet"], ["--no-ack"], ["--dry-run"]])
+  func `a task that would go to the wrong place is refused before the worker connects`(
+    mistake: (words: [String], reason: String), options: [String]
   ) throws {
-    let file = try TemporaryFile(executable: "#!/usr/bin/env sh\n\(script)\n")
-    try publish(bodies: "a", "b")
-    let logged = try Program.workq("work", queue, "--drain", "--", file.path).succeed()
-    #expect(logged.error.ranges(of: warning).count == 1, "\(logged.error)")
-    #expect(!logged.error.contains("Ctrl-C"), "\(logged.error)")
-    try publish(bodies: "c")
-    try expect(
-      Program.workq("work", queue, "--drain", "--quiet", "--", file.path).succeed().error, equals: "")
+    let noBroker = ["--url", "amqp://127.0.0.1:1"]
+    let result = try Program.workq(["work", "-q", queue] + noBroker + options + mistake.words).run()
+    #expect(result.status == 64)
+    #expect(result.error.contains(mistake.reason), "\(result.error)")
+    #expect(result.error.count { $0 == "\n" } == 1, "\(result.error)")
   }
 
-  @Test(arguments: [[], ["--no-ack"], ["-j", "4"]], [readLoop, argumentLoop])
-  func `at a terminal, Ctrl-C after the warning keeps all tasks`(options: [String], script: String) throws {
+  @Test func `at a terminal, a script file that needs an argument is refused, too`() throws {
+    let file = try TemporaryFile(executable: "#!/usr/bin/env sh\necho \"$1\"\n")
     try publish(bodies: "a", "b")
-    let running = try worker(queue, ["--drain"] + options, script: script).inTerminal().start()
-    try running.waitForOutput("press Ctrl-C within 5 s to keep the tasks")
-    try running.type("\u{3}")
-    _ = try running.end()
+    let result = try Program.workq("work", queue, "--drain", "--", file.path).inTerminal().run()
+    #expect(result.status == 64)
+    #expect(result.output.contains("the script uses $1, but the task is on its stdin"), "\(result.output)")
     try expectWaiting(in: queue, equals: 2)
   }
 
-  @Test func `at a terminal, the worker continues by itself after the warning`() throws {
-    try publish(bodies: "a\n", "b", "c\n")
-    let output = try worker(queue, ["--drain"], script: Self.readLoop).inTerminal().succeed().output
-    let parts = output.split(separator: Self.newlineWarning)
-    try #require(parts.count == 2, "\(output)")
-    #expect(parts[0].contains("got a"), "\(output)")
-    #expect(parts[1].contains("got c"), "\(output)")
+  @Test(arguments: [["-I", "--", "gzip {}"], ["--", "./missing", "{}"], ["--", "./missing", "{file}"]])
+  func `a command that cannot be run keeps its own message`(words: [String]) throws {
+    try publish(bodies: #"{"file": "a"}"#)
+    let result = try Program.workq(["work", queue, "--drain"] + words).run()
+    #expect(result.status == 78)
+    #expect(result.error.hasPrefix("workq: cannot run '"), "\(result.error)")
+    #expect(!result.error.contains("--stdin"), "\(result.error)")
+    try expectWaiting(in: queue, equals: 1)
+  }
+
+  @Test(arguments: [["--drain"], ["--quiet"], ["--no-ack"]])
+  func `a worker without a command leaves real tasks alone`(options: [String]) throws {
+    try publish(bodies: "a", "b")
+    for queues in [["-q", queue], ["-q", "task_queue", "--also", queue]] {
+      let result = try Program.workq(["work"] + queues + options).run()
+      #expect(result.status == 64)
+      #expect(result.error.contains("no command given"), "\(result.error)")
+      #expect(result.error.contains("add --fake"), "\(result.error)")
+    }
+    try expectWaiting(in: queue, equals: 2)
+  }
+
+  @Test(arguments: ["-q task_queue", "-q hello", "-q orders --fake", "-q orders --dot 1ms"])
+  func `work is simulated on the queues of the tutorials, or on request`(options: String) throws {
+    let queue = options.split(separator: " ")[1]
+    let result = try OwnVirtualHost().sh(
+      "workq publish --quiet -q \(queue) a; workq work \(options) --count 1")
+    #expect(result.outputLines.suffix(2) == [" [x] Received 'a'", " [x] Done"])
+    #expect(result.error == "")
+  }
+
+  // MARK: One task
+
+  @Test(arguments: ["classic", "quorum"], [["--quiet"], ["--no-ack"]])
+  func `'while read' gets only the tasks that end with a newline, and the others are parked`(
+    type: String, options: [String]
+  ) throws {
+    try publish(bodies: "a\n", "b", "c\n", type: type)
+    let result = try worker(queue, ["--drain"] + options, script: Self.readLoop).run()
+    #expect(result.status == 1)
+    #expect(result.output == "got a\ngot c\n")
+    #expect(result.error.contains(Self.newlineReason), "\(result.error)")
+    try expect(drain("\(queue).failed").map(\.text), equals: ["b"])
     try expectEmpty(queue)
   }
 
-  @Test(arguments: [([], "a\n", false), (["--batch", "9"], "a", false), (["--batch", "9"], "a\nb", true)])
-  func `'while read' is named only if a line reaches it without a newline`(
-    options: [String], body: String, isNamed: Bool
+  @Test func `a dry run names the task that 'while read' would skip`() throws {
+    try publish(bodies: "a\n", "b")
+    let result = try worker(queue, ["--dry-run", "--quiet"], script: Self.readLoop).run()
+    #expect(result.status == 1)
+    #expect(result.error.contains("would park 'b': the task has no final newline"), "\(result.error)")
+  }
+
+  @Test(arguments: [("a", "got a\n"), ("a\nb", "")])
+  func `in a batch, a task is parked only if a line would reach 'while read' without a newline`(
+    body: String, output: String
   ) throws {
     try publish(bodies: body)
-    let result = try worker(queue, ["--drain"] + options, script: Self.readLoop).succeed()
-    #expect(result.output == "got a\n")
-    #expect(result.error.contains(Self.newlineWarning) == isNamed, "\(result.error)")
+    let result = try worker(queue, ["--drain", "--batch", "9"], script: Self.readLoop).run()
+    #expect(result.output == output)
+    #expect(result.error.contains(Self.newlineReason) == output.isEmpty, "\(result.error)")
   }
 
   @Test(arguments: [
-    (["--argument", "--", "sh", "-c", argumentLoop], "the code gets the task as $0"),
-    (["-I", "--", "sh", "-c", #"echo "<$1>""#, "{}"], "the code gets the task as $0"),
-    (["--", "sh", "-c", "rm -f {}"], "the script gets {} as it is"),
-    (["--", "rm", "-f", "{}"], "the command gets '{}' as it is"),
+    ([], #"set -e; read -r a; sed "s/^/$a /""#, "top b"),
+    ([], #"while read -r line || [ -n "$line" ]; do echo "$line"; done"#, "top\nb\n"),
+    (["--stdin"], #"while read -r line; do :; done; echo "$line""#, "b\n"),
   ])
-  func `a task that is passed to the wrong place is named in a log`(options: [String], warning: String) throws
+  func `a script that can read an unterminated task runs`(options: [String], script: String, output: String)
+    throws
   {
-    try publish(bodies: "a")
-    let result = try Program.workq(["work", "-q", queue, "--drain"] + options).succeed()
-    #expect(result.error.contains(warning), "\(result.error)")
-  }
-
-  @Test(arguments: [["--drain"], ["--dry-run"]])
-  func `a forgotten --fields is named once`(options: [String]) throws {
-    try publish(bodies: #"{"file": "a"}"#, #"{"file": "b"}"#)
-    let result = try Program.workq(["work", queue] + options + ["--", "echo", "{file}"]).succeed()
-    #expect(result.error.ranges(of: "the command gets '{file}' as it is").count == 1, "\(result.error)")
-  }
-
-  @Test func `at a terminal, Ctrl-C after the warning about --fields keeps all tasks`() throws {
-    try publish(bodies: #"{"file": "a"}"#, #"{"file": "b"}"#)
-    let running = try Program.workq("work", queue, "--drain", "--", "echo", "{file}").inTerminal().start()
-    try running.waitForOutput("press Ctrl-C within 5 s to keep the tasks")
-    try running.type("\u{3}")
-    _ = try running.end()
-    try expectWaiting(in: queue, equals: 2)
-  }
-
-  @Test func `a single read of a complete first line gets no warning`() throws {
     try publish(bodies: "top\nb")
-    let result = try worker(queue, ["--drain"], script: #"set -e; read -r a; sed "s/^/$a /""#).succeed()
-    #expect(result.output == "top b")
-    #expect(!result.error.contains("newline"), "\(result.error)")
+    let result = try worker(queue, ["--drain", "--quiet"] + options, script: script).succeed()
+    #expect(result.output == output)
+    #expect(result.error == "")
+  }
+
+  // MARK: The run
+
+  @Test(
+    arguments: ["classic", "quorum"], [["--quiet"], ["--no-ack"], ["--batch", "2"], ["--on-exit", "1=ack"]])
+  func `a script that takes any arguments, and succeeds without reading its task, has not done it`(
+    type: String, options: [String]
+  ) throws {
+    let status = options.contains("--on-exit") ? 1 : 0
+    let file = try TemporaryFile(executable: "#!/usr/bin/env sh\n\(Self.argumentLoop)\nexit \(status)\n")
+    try publish(bodies: "a", "b", type: type)
+    let result = try Program.workq(["work", queue, "--drain"] + options + ["--", file.path]).run()
+    #expect(result.status == 1)
+    #expect(result.error.contains("use --argument --stdin"), "\(result.error)")
+    try expect(drain("\(queue).failed").map(\.text), equals: ["a", "b"])
+  }
+
+  @Test(arguments: [([], #"sort "$@"; true"#, "a\n"), (["--stdin"], #"echo b "$@""#, "b\n")])
+  func `such a script has done a task that it has read, or if --stdin says so`(
+    options: [String], script: String, output: String
+  ) throws {
+    try publish(bodies: "a")
+    let result = try worker(queue, ["--drain", "--quiet"] + options, script: script).succeed()
+    #expect(result.output == output)
+    #expect(result.error == "")
+    try expectEmpty(queue)
+  }
+
+  @Test func `such a script is retried if it fails without reading its task`() throws {
+    try publish(bodies: "a")
+    let result = try worker(queue, ["--count", "1"], script: #"false "$@""#).succeed()
+    #expect(result.error.contains("exit status 1"), "\(result.error)")
+    #expect(result.error.contains("retry in 10 s"), "\(result.error)")
   }
 }

@@ -36,7 +36,7 @@ import Testing
   {
     try putTasksAside(type: type)
     for line in [
-      "wait q", "peek q --all --json", "peek q --all --grep 1", "work -q q --drain --quiet",
+      "wait q", "peek q --all --json", "peek q --all --grep 1", "work -q q --drain --quiet --fake",
       "work -q r --also q --drain --wait-for-retries -- true",
     ] {
       try expectRun(line, status: 75, says: notice)
@@ -69,7 +69,7 @@ import Testing
     try putTasksAside(of: "q.failed")
     let notice = "'q.failed.converting' has 3 tasks of an unfinished --recreate"
     for line in ["wait q", "peek q --all"] { try expectRun(line, status: 75, says: notice) }
-    try host.sh("workq work -q q --drain")
+    try host.sh("workq work -q q --drain --fake")
     for line in ["status q", "failed q", "retry q", "purge q --all --force"] {
       try expectRun(line, status: 0, says: notice)
     }
@@ -87,7 +87,7 @@ import Testing
     try waiter.waitForError(notice)
     try expectRun("peek q --all", status: 75, says: notice)
     try host.sh("workq declare q --type \(type)")
-    try expectRun("work -q q --drain", status: 75, says: notice)
+    try expectRun("work -q q --drain --fake", status: 75, says: notice)
     try host.sh("workq publish -q q a")
     lock.signal(SIGKILL)
     try waiter.waitForOutput(#""waiting":1"#)
@@ -115,7 +115,7 @@ import Testing
     try host.sh(
       "workq declare q; workq declare q.converting --type \(properties); workq publish -q q.converting film")
     #expect(
-      try !host.sh("workq wait q; workq peek q --all; workq status q; workq work -q q --drain").error
+      try !host.sh("workq wait q; workq peek q --all; workq status q; workq work -q q --drain --fake").error
         .contains(
           "converting"))
   }

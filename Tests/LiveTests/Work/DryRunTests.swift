@@ -90,14 +90,16 @@ import Testing
     #expect(result.outputLines == ["echo a b", "echo c", "echo d"])
   }
 
-  @Test func `fails for a missing queue, and gives the warnings of a real run for an empty one`() throws {
+  @Test func `fails for a missing queue, and refuses a mistake even if no task waits`() throws {
     try expect(dryRun("--", "cat").status, equals: Program.workq("peek", queue).run().status)
     try expect(exists(queue), equals: false)
     try Program.workq("declare", queue).succeed()
+    let empty = try dryRun("--", "cat")
+    #expect(empty.status == 0)
+    #expect(empty.output == "")
+    #expect(empty.error.contains("no task waits"), "\(empty.error)")
     let result = try dryRun("--", "rm", "{}")
-    #expect(result.status == 0)
-    #expect(result.output == "")
-    #expect(result.error.contains("no task waits"), "\(result.error)")
+    #expect(result.status == 64)
     #expect(result.error.contains("gets '{}' as it is"), "\(result.error)")
   }
 

@@ -33,12 +33,25 @@ struct InputBuilder {
     firstFieldName = templates.flatMap { $0.fieldNames }.first
   }
 
-  /// Returns why a body cannot be an argument or a command line; nil if it can, or if it need not be one.
+  /// Returns why the command cannot get a body on its stdin, as an argument or as a command line; nil if it can.
   func validationError(for body: [UInt8]) -> RunResult? {
+    if let requirement = options.newlineRequirement, reachesStdinUnterminated(body),
+      requirement.coversAllLines || !body.contains(UInt8(ascii: "\n"))
+    {
+      return .invalidTask(requirement.reason)
+    }
     let isShell = options.program == .shell
     guard isShell || options.passesBodyAsArgument || options.replacement == .body else { return nil }
     return Self.validationError(
       for: body, subject: "the task", role: isShell ? "a command line" : "an argument")
+  }
+
+  private func reachesStdinUnterminated(_ body: [UInt8]) -> Bool {
+    // A NUL ends a record for `read -d ''`.
+    guard let last = body.last, last != UInt8(ascii: "\n"), last != 0 else { return false }
+    guard case .batch(let format, _, _) = options.mode else { return true }
+    // A batch terminates each task, except one that its format cannot represent, which runs alone.
+    return format.validationError(for: body) != nil
   }
 
   private static func validationError(for bytes: [UInt8], subject: @autoclosure () -> String, role: String)

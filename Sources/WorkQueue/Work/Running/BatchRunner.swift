@@ -94,7 +94,7 @@ final class BatchRunner: CommandRunner {
       log.record(
         AttemptResult(
           of: task, runResult: runResult, line: line, duration: duration, usage: usage,
-          outputFileError: fileError))
+          outputFileError: fileError, undoneReason: process.undoneReason))
     }
 
     if pool.isSuccess(runResult), !tasksWithoutLine.isEmpty {
@@ -103,7 +103,7 @@ final class BatchRunner: CommandRunner {
         log.record(
           AttemptResult(
             of: task, runResult: runResult, duration: duration, usage: usage, output: output,
-            batchOutput: batchOutput, outputFileError: fileError))
+            batchOutput: batchOutput, outputFileError: fileError, undoneReason: process.undoneReason))
       }
       return
     }

@@ -188,7 +188,7 @@ final class ProcessPool {
   /// command has not read its task, or has printed nothing for the next queue.
   func collectOutput(of process: TaskProcess) -> [UInt8] {
     let output = process.child.output.capturedStdout(upTo: CommandOutput.maxCapturedStdoutSize + 1)
-    guard process.result == .exited(0) else { return output }
+    guard process.result == .exited(0), process.undoneReason == nil else { return output }
     if !hasReportedUnreadInput, process.child.isStdinUnread {
       hasReportedUnreadInput = true
       environment.report(.stdinUnread)
@@ -226,6 +226,7 @@ final class ProcessPool {
         lateFiles.removeAll { $0.isClosed && !$0.isIncomplete }
         lateFiles.append(file)
       }
+      process.undoneReason = undoneReason(of: process)
       // A failed command is reported anyway, and its task does not count as done.
       guard process.wasKilled, process.sparesBackgroundProcesses, hasSucceeded(process)
       else { continue }
@@ -235,6 +236,12 @@ final class ProcessPool {
       unusedSlots.count + supervisor.count + supervisor.abandoned.count == environment.options.concurrency,
       "each job has one slot")
     return finished
+  }
+
+  /// Returns why a finished command cannot have done its tasks; nil if nothing shows that.
+  private func undoneReason(of process: TaskProcess) -> String? {
+    guard let reason = command.options.unreadStdinReason, process.child.isStdinUnread else { return nil }
+    return reason
   }
 
   /// Returns how a command has ended, where the result line of a single task replaces the exit status.

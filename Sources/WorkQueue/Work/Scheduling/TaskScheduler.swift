@@ -33,7 +33,6 @@ final class TaskScheduler {
   /// The runner if it has processes; nil if the work is simulated.
   let commandRunner: (any CommandRunner)?
   private var policy: RedeliveryPolicy
-  private var newlineGuard: NewlineGuard
   private var fieldGuard: FieldGuard
   /// The latest start of an attempt that has ended; before the first result, when the worker started.
   ///
@@ -72,7 +71,6 @@ final class TaskScheduler {
     policy = RedeliveryPolicy(
       jobs: options.concurrency, tasksPerJob: options.command?.mode.tasksPerJob ?? 1,
       retriesByBroker: options.retryPolicy.retriesByBroker, maxTime: options.limits.maxTime)
-    newlineGuard = NewlineGuard(options)
     fieldGuard = FieldGuard(options)
   }
 
@@ -235,14 +233,10 @@ final class TaskScheduler {
   /// - Parameter hasPendingBarrier: Whether the broker may not yet have read the ack of a replaced task.
   func startTasks(hasPendingBarrier: Bool) {
     while let task = tasks.nextToStart(), mayStart(task) {
-      if let refusal = fieldGuard.inspect(task, now: environment.timer.turnTime, report: environment.report) {
+      if let refusal = fieldGuard.inspect(task) {
         shutdown.begin(refusal)
         break
       }
-      guard environment.timer.isDueOrSchedule(fieldGuard.earliestStart) else { break }
-      newlineGuard.inspect(
-        body: task.message.body, now: environment.timer.turnTime, report: environment.report)
-      guard environment.timer.isDueOrSchedule(newlineGuard.earliestStart) else { break }
       guard commandRunner?.prepareStart(of: task) != false else { break }
       // A task that was published before its run comes back with the rest of its plan, and is not planned again.
       let plan = task.plan ?? makePlan(for: task)

@@ -19,7 +19,7 @@ internal import SystemSupport
 struct Planner {
   /// The planner's judgement of a finished attempt.
   struct Verdict: Equatable {
-    /// The attempt's result, or a failure if the attempt has succeeded with an `AttemptResult.outputFault`.
+    /// The attempt's result, or a failure if the attempt has succeeded with an `AttemptResult.fault`.
     let runResult: RunResult
     /// What the retry policy alone decides, which says whether the command works.
     let policyDecision: Decision
@@ -100,7 +100,7 @@ struct Planner {
         requestedDelay: result.requestedRetryDelay, isProbe: isProbe)
     }
     var runResult = result.runResult
-    if let fault = result.outputFault, policyDecision(of: runResult) == .ack {
+    if let fault = result.fault, policyDecision(of: runResult) == .ack {
       runResult = .invalidTask(fault)
     }
     let byPolicy = policyDecision(of: runResult)

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// A worker refuses `-I` with a field's name in braces, if the command could not see its task at all.
+/// A worker stops if its first task has a field whose name in braces would reach the command as it is.
 @Suite(.live) struct FieldGuardTests {
   private let queue = freshQueue("fields")
 
@@ -14,47 +14,57 @@ import Testing
   @Test(
     arguments: ["classic", "quorum"],
     [["--drain"], ["--drain", "--quiet"], ["--no-ack"], ["--count", "1"], ["-j", "4"], ["--dry-run"]])
-  func `a command that cannot see its task does not run, and the tasks stay`(type: String, options: [String])
+  func `a command that would get a field's name does not run, and the tasks stay`(
+    type: String, options: [String]
+  )
     throws
   {
     try publishTable(type: type)
-    let result = try Program.workq(["work", queue] + options + ["-I", "--", "echo", "{name}"]).run()
-    #expect(result.status == 78)
+    let result = try Program.workq(["work", queue] + options + ["--", "echo", "{name}"]).run()
+    #expect(result.status == 64)
     #expect(result.output == "")
-    #expect(result.error.contains("use --fields instead of -I"), "\(result.error)")
+    #expect(result.error.contains("for its value, use --fields"), "\(result.error)")
     try expectWaiting(in: queue, equals: 2)
   }
 
-  @Test(arguments: ["classic", "quorum"])
-  func `the trace context that publish adds by itself does not lift the refusal`(type: String) throws {
-    try Program.workq("declare", queue, "--type", type).succeed()
-    var publisher = Program.workq("publish", "--csv", "-q", queue)
-    publisher.environment["TRACEPARENT"] = "00-11111111111111111111111111111111-2222222222222222-01"
-    publisher.environment["TRACESTATE"] = "ci=1"
-    try publisher.succeed(input: Array("Name\nA\nB\n".utf8))
-    try #expect(Program.workq("peek", queue, "--json").succeed().output.contains("tracestate"))
-    let result = try Program.workq("work", queue, "--drain", "--quiet", "-I", "--", "echo", "{Name}").run()
-    #expect(result.status == 78)
+  @Test(arguments: [
+    ["-I", "--", "echo", "{}", "{Name}"], ["--argument", "--", "echo", "{Name}"],
+    ["--fields", "--", "echo", "{Name}", "{{Name}}"],
+  ])
+  func `neither another way to the task nor a header lifts the refusal`(words: [String]) throws {
+    try publishTable(["--header", "customer=acme"])
+    try expect(Program.workq(["work", queue, "--drain", "--quiet"] + words).run().status, equals: 64)
     try expectWaiting(in: queue, equals: 2)
   }
 
   /// Each refusal requeues the first task, which then gets headers from the broker and from its replacement.
-  @Test(.slow, .everyVersion) func `a worker that is restarted after each refusal loses no task`() throws {
-    try publishTable(type: "quorum")
-    for _ in 1...25 {
-      try expect(
-        Program.workq("work", queue, "--drain", "-I", "--", "echo", "{Name}").run().status, equals: 78)
-    }
-    let cured = try Program.workq("work", queue, "--count", "2", "--fields", "--", "echo", "{Name}").succeed()
-    #expect(cured.outputLines.sorted() == ["A", "B"])
+  ///
+  /// A queue above its length limit refuses that replacement.
+  @Test(
+    .slow, .everyVersion,
+    arguments: ["--type quorum", "--type quorum --delivery-limit 5", "", "--max-length 1"])
+  func `a worker that is restarted after each refusal neither parks nor drops a task`(properties: String)
+    throws
+  {
+    let host = try OwnVirtualHost()
+    let result = try host.sh(
+      """
+      workq declare q \(properties) >/dev/null
+      printf 'Name\\nA\\nB\\nC\\nD\\n' | workq publish --csv -q q --print-id >accepted || [ $? = 3 ]
+      for round in $(seq 25); do workq work q -- echo {Name} || echo $? >>statuses; done
+      workq work q --drain --fields -- sh -c 'echo $WORKQ_MESSAGE_ID' sh {Name} | sort >done
+      sort accepted | diff - done
+      uniq -c statuses
+      """)
+    #expect(result.output.split(whereSeparator: \.isWhitespace) == ["25", "64"])
   }
 
   @Test(arguments: [
-    ["--", "echo", "{Name}"], ["-I", "--", "echo", "{}", "{Name}"],
-    ["-I", "--stdin", "--", "echo", "{Name}"],
-    ["-I", "--argument", "--", "echo", "{Name}"], ["-I", "--", "echo", "{other}"], ["-I", "--", "echo", "x"],
+    ["--stdin", "--", "echo", "{Name}"], ["-I", "--stdin", "--", "echo", "{Name}"],
+    ["--", "echo", "{other}"],
+    ["-I", "--", "echo", "{}", "{other}"],
   ])
-  func `a command runs if it can see its task, or names no field`(options: [String]) throws {
+  func `a command runs with --stdin, or if it names no field`(options: [String]) throws {
     try publishTable()
     let result = try Program.workq(["work", queue, "--drain", "--quiet"] + options).succeed()
     #expect(result.outputLines.count == 2)
@@ -62,18 +72,19 @@ import Testing
     try expectEmpty(queue)
   }
 
-  @Test func `a command that fills in a field from the id of its task runs`() throws {
+  @Test func `a command that fills in a field from the id of its task runs with --stdin`() throws {
     try Program.workq("publish", "-q", queue, "--message-id", "7", #"{"id": 7}"#).succeed()
     let job = try TemporaryFile(executable: "#!/bin/sh\necho \"$1\" | sed \"s/{id}/$WORKQ_MESSAGE_ID/\"\n")
-    let result = try Program.workq("work", queue, "--drain", "-I", "--", job.path, "out/{id}").succeed()
+    let result = try Program.workq("work", queue, "--drain", "--stdin", "--", job.path, "out/{id}").succeed()
     #expect(result.output == "out/7\n")
   }
 
-  @Test func `a command that fills in a name from a header runs`() throws {
+  @Test func `a command that fills in a name from a header runs with --stdin`() throws {
     try publishTable(["--header", "customer=acme"])
     let job = try TemporaryFile(
       executable: "#!/bin/sh\necho \"$1\" | sed \"s/{Name}/$WORKQ_HEADER_CUSTOMER/\"\n")
-    let result = try Program.workq("work", queue, "--drain", "-I", "--", job.path, "out/{Name}").succeed()
+    let result = try Program.workq("work", queue, "--drain", "--stdin", "--", job.path, "out/{Name}")
+      .succeed()
     #expect(result.outputLines == ["out/acme", "out/acme"])
   }
 }
