@@ -12,10 +12,12 @@ final class WorkerEnvironment {
   let queues: [TaskQueue]
   let timer: LoopTimer
   let report: (WorkerEvent) -> Void
+  let judgeKilledWork: Worker.KilledWorkJudge
 
   init(
     options: Worker.Options, brokers: BrokerList, connectionOptions: Connection.Options,
-    timer: LoopTimer = LoopTimer(), report: @escaping (WorkerEvent) -> Void
+    timer: LoopTimer = LoopTimer(), judgeKilledWork: @escaping Worker.KilledWorkJudge = { _ in nil },
+    report: @escaping (WorkerEvent) -> Void
   ) {
     assert(!options.queues.isEmpty, "a worker has a queue")
     self.options = options
@@ -23,6 +25,7 @@ final class WorkerEnvironment {
     self.connectionOptions = connectionOptions
     self.timer = timer
     self.report = report
+    self.judgeKilledWork = judgeKilledWork
     queues = options.queues.map { TaskQueue($0, options: options, at: brokers.addresses.first) }
   }
 

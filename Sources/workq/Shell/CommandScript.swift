@@ -53,6 +53,8 @@ struct CommandScript {
   private static let maxFileSize: Int = 128 << 10
 
   let source: Source
+  /// The name of the program that runs the script, such as "sh".
+  let interpreter: String
   /// Whether the script is a word of the command line, as with `sh -c`.
   let isInline: Bool
   /// The words after the script.
@@ -95,6 +97,7 @@ struct CommandScript {
       isInline = false
       trailingWords = Array(arguments)
     }
+    self.interpreter = interpreter
     source =
       Self.language(of: interpreter).map { .other($0, text: text) }
       ?? .shell(ShellScript(text, shellOptions: options))

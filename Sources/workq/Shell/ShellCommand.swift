@@ -12,6 +12,10 @@ struct ShellCommand {
   var fallbackCommandName: String?
   /// Whether the command is inside `$( )` or backticks.
   var isInSubstitution: Bool = false
+  /// Whether an `&` ends the command, or a pipeline, list or compound command that contains it.
+  var isInBackground: Bool = false
+  /// Whether the command has the redirection `&>`.
+  var hasAmpersandRedirection: Bool = false
   /// The name of the function whose body contains the command.
   var enclosingFunction: String?
 

@@ -9,6 +9,8 @@ struct ShellLexer {
     case control(String)
     /// A redirection operator. The next token is its target.
     case redirection(replacesStandardInput: Bool)
+    /// The `&` of `&>`, which bash reads as part of the redirection that follows, and a POSIX shell as a control operator.
+    case ampersandOfRedirection
   }
 
   struct Word: Equatable {
@@ -60,6 +62,9 @@ struct ShellLexer {
       case ")":
         openParentheses = max(0, openParentheses - 1)
         tokens.append(scanControlOperator())
+      case "&" where remaining.starts(with: "&>".utf8):
+        remaining.removeFirst()
+        tokens.append(.ampersandOfRedirection)
       case ";", "&", "|":
         tokens.append(scanControlOperator())
       default:

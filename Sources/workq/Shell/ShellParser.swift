@@ -25,7 +25,7 @@ struct ShellParser {
     switch tokens.first {
     case .word(let word): word.text
     case .control(let text): text
-    case .redirection, nil: nil
+    case .redirection, .ampersandOfRedirection, nil: nil
     }
   }
 
@@ -35,6 +35,8 @@ struct ShellParser {
     var lastOperator: String?
     var followsNegation = false
     var negatedIndex: Int?
+    // Where the commands begin that a following `&` would put into the background.
+    var listStart = 0
     while let token = tokens.first {
       if let terminator, nextText == terminator {
         tokens.removeFirst()
@@ -42,6 +44,10 @@ struct ShellParser {
       }
       if case .control(let text) = token, text != "(" {
         tokens.removeFirst()
+        if text == "&" {
+          for index in listStart..<commands.count { commands[index].isInBackground = true }
+        }
+        if text == "&" || text == ";" || (text == "\n" && lastOperator == nil) { listStart = commands.count }
         // A line can be continued after an operator.
         if text != "\n" { lastOperator = text }
         continue
@@ -92,7 +98,8 @@ struct ShellParser {
     let iteratesOverArguments = keyword == "for" && nextText != "(" && !isWord("in", at: 1)
     var commands = parseList(until: terminator, keyword: keyword)
     if iteratesOverArguments { commands.insert(ShellCommand(parameters: ["@"]), at: 0) }
-    guard case .redirection = tokens.first else { return commands }
+    let hasRedirection = !tokens.isEmpty && nextText == nil
+    guard hasRedirection else { return commands }
     // The redirections of a compound command have the syntax of a simple command without words.
     let redirections = parseSimpleCommand()
     if redirections.last?.inheritsInput == false { Self.replaceInput(of: &commands) }
@@ -135,6 +142,8 @@ struct ShellParser {
         if replacesStandardInput, !keepsInput { command.inheritsInput = false }
         isRedirectionTarget = true
         isOutputRedirection = !replacesStandardInput
+      case .ampersandOfRedirection:
+        command.hasAmpersandRedirection = true
       case .word(let word):
         let isAssignment = command.words.isEmpty && word.text.contains("=")
         if !isRedirectionTarget, !isAssignment { command.words.append(word.text) }

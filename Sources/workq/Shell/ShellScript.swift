@@ -1,4 +1,4 @@
-/// Finds out whether a POSIX shell script expects its input in its arguments or on stdin.
+/// Finds out how a POSIX shell script expects its input, and whether it leaves work in the background.
 ///
 /// The properties are heuristics by which the worker keeps tasks. Where the text is inconclusive, the script runs.
 struct ShellScript {
@@ -71,6 +71,24 @@ struct ShellScript {
       let modifier = parameter.dropFirst().first { $0 != ":" }
       return modifier.map("-=+?0123456789".contains) == true ? nil : "$\(name)"
     }
+  }
+
+  // MARK: Background processes
+
+  /// Whether the script's last command runs in the background, also at the end of a function that the script calls last.
+  var endsInBackground: Bool {
+    var bodies = Dictionary(grouping: commands, by: \.enclosingFunction)
+    var function: String?
+    while let last = bodies.removeValue(forKey: function)?.last {
+      if last.isInBackground { return true }
+      function = last.name
+    }
+    return false
+  }
+
+  /// Whether a command has `&>` although it is meant to run in the foreground, where only bash and its like leave it.
+  var hasAmpersandRedirectionInForeground: Bool {
+    commands.contains { $0.hasAmpersandRedirection && !$0.isInBackground }
   }
 
   // MARK: Standard input

@@ -59,7 +59,7 @@ final class LossReport {
       return
         "'\(queue)' is full or unavailable, so failed tasks wait in retry queues until they can be parked "
         + "(to make room, retry or purge the parked tasks)"
-    case .killedBackgroundProcesses(let task):
+    case .killedBackgroundProcesses(let task, isDone: true):
       unreportedKillCount += 1
       lastKillTitle = task?.identifyingTitle
       return takeKillWarningIfDue()

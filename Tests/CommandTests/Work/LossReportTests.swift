@@ -13,7 +13,8 @@ import Testing
     let report = LossReport(runsShellLines: false) { now }
     func kill(after body: String) -> String? {
       report.record(
-        .killedBackgroundProcesses(HeldTask(task(Array(body.utf8)), from: TaskQueue("q"), at: now)))
+        .killedBackgroundProcesses(
+          HeldTask(task(Array(body.utf8)), from: TaskQueue("q"), at: now), isDone: true))
     }
     let first = try #require(kill(after: "a"))
     #expect(!first.contains("since the last warning"))

@@ -230,7 +230,7 @@ final class ProcessPool {
       // A failed command is reported anyway, and its task does not count as done.
       guard process.wasKilled, process.sparesBackgroundProcesses, hasSucceeded(process)
       else { continue }
-      environment.report(.killedBackgroundProcesses(process.oldestTask ?? process.keptResults.first?.task))
+      environment.report(.killedBackgroundProcesses(process.anyTask, isDone: process.undoneReason == nil))
     }
     assert(
       unusedSlots.count + supervisor.count + supervisor.abandoned.count == environment.options.concurrency,
@@ -240,6 +240,13 @@ final class ProcessPool {
 
   /// Returns why a finished command cannot have done its tasks; nil if nothing shows that.
   private func undoneReason(of process: TaskProcess) -> String? {
+    // The results of a resident command do not wait for its exit.
+    let hasLeftProcesses: Bool = process.wasKilled && process.hasExitStatus && process.child.stdinPipe == nil
+    if hasLeftProcesses, let task = process.anyTask,
+      let reason = environment.judgeKilledWork(task.message.body)
+    {
+      return reason
+    }
     guard let reason = command.options.unreadStdinReason, process.child.isStdinUnread else { return nil }
     return reason
   }

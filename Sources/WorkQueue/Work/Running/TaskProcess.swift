@@ -33,6 +33,8 @@ final class TaskProcess: CommandRun {
 
   var unfinishedCount: Int { unfinishedTasks.count }
   var oldestTask: HeldTask? { unfinishedTasks.first?.element.task }
+  /// The oldest unfinished task, or else the first one whose result line awaits the exit.
+  var anyTask: HeldTask? { oldestTask ?? keptResults.first?.task }
   /// The oldest unfinished task, unless the process has not begun to read it.
   var oldestTaskIfRead: HeldTask? {
     guard let oldest = unfinishedTasks.first?.element, hasRead(offset: oldest.offset) else { return nil }

@@ -8,12 +8,33 @@ import Testing
 
   @Test func `killing what successful commands have left running is reported once, also with --quiet`() throws
   {
-    try publish(["sleep 600 &> /dev/null", "sleep 600 &> /dev/null"], to: queue)
+    try publish(["sleep 600 & true", "sleep 600 & true"], to: queue)
     let result = try Program.workq("work", queue, "--shell", "--drain", "--quiet").run()
     #expect(result.status == 0)
     #expect(result.error.split(separator: "\n").count == 1, "\(result.error)")
     #expect(result.error.contains("counted as done, but killed a background process"), "\(result.error)")
     #expect(result.error.contains("write '>log 2>&1'"), "\(result.error)")
+  }
+
+  @Test(
+    arguments: ["classic", "quorum"],
+    [
+      (["--shell"], "write '>log 2>&1'"), (["--shell", "--no-ack"], "write '>log 2>&1'"),
+      (["--", "sh", "-c", "for n in 1 2; do sleep 600 & done"], "end the script with 'wait'"),
+      (["--batch", "2", "--", "sh", "-c", "echo '#1 0' >&3; sleep 600 &"], "end the script with 'wait'"),
+    ])
+  func `a task whose work was killed in the background is parked`(
+    type: String, run: (words: [String], cure: String)
+  )
+    throws
+  {
+    try Program.workq("declare", queue, "--type", type).succeed()
+    try publish(["sleep 600 &> /dev/null", "sleep 600 &> /dev/null"], to: queue)
+    let result = try Program.workq(["work", queue, "--drain", "--quiet"] + run.words).run()
+    #expect(result.status == 1)
+    #expect(result.error.contains(run.cure), "\(result.error)")
+    #expect(!result.error.contains("counted as done"), "\(result.error)")
+    try expectWaiting(in: "\(queue).failed", equals: 2)
   }
 
   @Test(arguments: [[], ["--batch", "2"]])
@@ -26,7 +47,7 @@ import Testing
   }
 
   @Test(arguments: [
-    ("(sleep 1; echo result) &", "(sleep 1; echo result) & wait"),
+    ("(sleep 1; echo result) & true", "(sleep 1; echo result) & wait"),
     ("echo result > >(sleep 1; cat)", "set -o pipefail; echo result | (sleep 1; cat)"),
     ("exec > >(sleep 1; cat); echo result", "set -o pipefail; { echo result; } | (sleep 1; cat)"),
   ])
