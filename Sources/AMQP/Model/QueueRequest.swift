@@ -25,7 +25,7 @@ package enum QueueRequest: Equatable, Sendable {
     .declare(Queue(name: name), isPassive: true)
   }
 
-  var queueName: String {
+  package var queueName: String {
     switch self {
     case .declare(let queue, _): queue.name
     case .declarePassiveUnlessLocked(_, let lock): lock

@@ -67,7 +67,7 @@ package struct Publisher: ~Copyable {
   /// Gives the registry a moment to get the created queues; call this before ending the process without `close(by:)`.
   package func finishRegistration() { registryWriter.finish(by: .after(.seconds(1))) }
 
-  // MARK: Requests before the first task
+  // MARK: Requests without a task
 
   /// Returns the sum of the ready counts of the queues, where a missing queue counts as empty.
   package mutating func fetchReadyCount(in family: QueueFamily) throws(AMQPError) -> Int {
@@ -76,6 +76,19 @@ package struct Publisher: ~Copyable {
       let readings = try reader.readQueues(on: &connection)
       if let error = readings.compactMap(\.error).first { throw error }
       return readings.reduce(0) { $0 + Int($1.status?.readyCount ?? 0) }
+    }
+  }
+
+  /// Creates a work queue that is missing, as its first task would; a user who may not do that is no error.
+  package mutating func createQueueIfMissing(_ name: String) throws(AMQPError) {
+    // Such a name belongs to a queue that dead-letters its tasks, and that no worker consumes.
+    guard DelayQueue(name: name) == nil, DelayQueue(legacyName: name) == nil else { return }
+    let target: QueueSetup.Target = .ifPermitted(.queue(name, type: options.newQueueType), fallback: name)
+    let report = report
+    outbox.dropConnection()
+    try withRetryingConnection { (connection) throws(AMQPError) in
+      report(.connected(serverVersion: connection.serverVersion, address: connection.address))
+      if let event = try Connection.setUp(target, on: &connection).event { report(.queueSetup(event)) }
     }
   }
 

@@ -18,6 +18,14 @@ package struct RegistryContents: Equatable, Sendable {
     return names
   }
 
+  /// Returns whether a retry queue, a delay queue or `QUEUE.converting` is listed, whose tasks belong in a work queue.
+  package func mayHoldTasks(for workQueue: String, at now: Int) -> Bool {
+    let relatedQueues: [QueueFamily.Member] = (entries[workQueue] ?? []).map(
+      QueueFamily.Member.init(parsingName:))
+    return relatedQueues.contains { $0.role != .failed } || delayQueueNames(at: now)[workQueue] != nil
+      || entries[RelatedQueueNames(of: workQueue).conversionQueue] != nil
+  }
+
   /// Returns whether a record would add nothing.
   func contains(_ record: RegistryRecord) -> Bool {
     switch record {

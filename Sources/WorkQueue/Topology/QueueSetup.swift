@@ -18,6 +18,8 @@ package final class QueueSetup {
     ///
     /// With `isKnownMissing`, the passive declare is skipped, because the broker would log its failure as an error.
     case queue(String, type: QueueType? = nil, isKnownMissing: Bool = false)
+    /// A work queue that is created only if one of the other queues exists.
+    case queueBeside([String], name: String, type: QueueType?)
     /// A queue that must exist, and is not created.
     case existing(String)
     case delayQueue(DelayQueue)
@@ -131,6 +133,14 @@ private struct SetupProcedure {
       }
     case .queue(let name, let type, let isKnownMissing):
       return try setUpWorkQueue(name, type: type, isKnownMissing: isKnownMissing)
+    case .queueBeside(let otherNames, let name, let type):
+      if try checkExistence(of: name) { return ResolvedQueue(name: name) }
+      for otherName in otherNames {
+        if try checkExistence(of: otherName) {
+          return try setUpWorkQueue(name, type: type, isKnownMissing: true)
+        }
+      }
+      throw .failed(Self.missingQueueError(name))
     case .plainQueue(let name, let type):
       if try checkExistence(of: name) { return ResolvedQueue(name: name) }
       let declaration = Queue(name: name, type: type)
@@ -138,8 +148,7 @@ private struct SetupProcedure {
     case .existing(let name):
       let exists = try checkExistence(of: name)
       if exists { return ResolvedQueue(name: name, timeToLive: KnownQueues.shortTimeToLive) }
-      throw .failed(
-        AMQPError(.notFound, operation: "inspect queue '\(name)'", detail: "queue '\(name)' does not exist"))
+      throw .failed(Self.missingQueueError(name))
     case .owner(let queue):
       return ResolvedQueue(name: try checkIsForeign(queue) ? queue.name : queue.workQueue)
     case .deadLetterTarget(let queue, let type):
@@ -157,6 +166,10 @@ private struct SetupProcedure {
       resolved.isNew = !exists
       return resolved
     }
+  }
+
+  private static func missingQueueError(_ name: String) -> AMQPError {
+    AMQPError(.notFound, operation: "inspect queue '\(name)'", detail: "queue '\(name)' does not exist")
   }
 
   /// Returns the error of the recorded response to a request, or stops the procedure so that the request is sent.

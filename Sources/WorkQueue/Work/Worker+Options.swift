@@ -12,6 +12,8 @@ extension Worker {
     /// Whether the worker listens for the requests of `ps`, `cancel` and `pause`.
     package var acceptsControlRequests: Bool = true
     package var declaresMissingQueue: Bool = true
+    /// Whether the worker creates nothing, and fails with `notFound`, if none of its queues exists at its start.
+    package var needsExistingQueue: Bool = false
     /// The type of a work queue or next queue that the worker creates; nil means the default queue.
     package var newQueueType: QueueType?
     /// The prefetch count of `basic.qos`, where zero means no limit.

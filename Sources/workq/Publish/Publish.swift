@@ -64,12 +64,32 @@ struct Publish {
       } else {
         publishDirectly(from: &source, to: queue, publisher: &publisher)
       }
+      if isBatch, source.hasStoppedReading, source.tally.isEmpty {
+        createQueue(ofEmpty: &source, template: template, publisher: &publisher)
+      }
       if Signals.stopSignal == nil, !source.hasOutputFailed {
         return try finish(source: &source, publisher: &publisher, wait: wait, brokers: brokers)
       }
       publisher.finishRegistration()
     }
     try exitAfterInterruption(source: &source, brokers: brokers)
+  }
+
+  /// Creates the queue although the input had no task, because a drain of a missing queue fails.
+  private func createQueue(
+    ofEmpty source: inout PublishInput, template: TaskTemplate, publisher: inout Publisher
+  ) {
+    // The records of --jsonl name their own queues.
+    let namesQueue: Bool =
+      template.exchange.isEmpty && (!publishSettings.input.isJSONLines || settings.hasQueueSetting)
+    guard namesQueue, publishSettings.declaresMissingQueue, Signals.stopSignal == nil else { return }
+    do throws(AMQPError) {
+      try publisher.createQueueIfMissing(template.routingKey)
+    } catch {
+      // A publish with a spool does not depend on its broker.
+      if publishSettings.spool.isEnabled { return console.debug(error.fullDescription) }
+      if Signals.stopSignal == nil { source.abort(with: error) }
+    }
   }
 
   /// Ends a publish that was not interrupted: waits for the tasks with `--wait`, and throws if any task has failed.

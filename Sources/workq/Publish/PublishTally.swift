@@ -64,6 +64,10 @@ struct PublishTally {
   /// The number of the first record that was not read, if the run has ended early.
   var firstUnreadRecordNumber: Int?
 
+  /// Whether no task was accepted, and nothing has failed.
+  var isEmpty: Bool {
+    publishedCount + spooledCount + failedCount == 0 && readFailure == nil && abortError == nil
+  }
   /// The number of failed tasks that `failureSummary` shows by their names.
   var namedCount: Int { failureGroups.reduce(0) { $0 + $1.taskNames.count } }
   /// The error of the first record that has failed.

@@ -220,7 +220,7 @@ extension Work {
           "then", valueName: "queue", complete: .workQueues,
           summary: "If the command succeeds, publish its output to this queue",
           details:
-            "A missing queue is created. The task's priority is not passed on. See REPLIES in workq-work(1).",
+            "A missing queue is created, even if no task succeeds. The task's priority is not passed on. See REPLIES in workq-work(1).",
           apply: OptionValue.queue { $0.work.worker.outputRouting.nextQueue = $1 }),
       ])
   }

@@ -168,7 +168,8 @@ extension Work {
           summary: "Exit once empty, without waiting for retries",
           details: """
             The exit code is 75 if this worker leaves a retry that it has scheduled, or any retry if no other \
-            worker is left. To run these retries, too, add --wait-for-retries.
+            worker is left. To run these retries, too, add --wait-for-retries. If none of the worker's queues \
+            exists, the exit code is 78.
             """
         ) { $0.work.worker.limits.drains = true },
         .flag(

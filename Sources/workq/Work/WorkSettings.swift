@@ -251,6 +251,9 @@ struct WorkSettings: Equatable {
     options.consumerTag = "workq-\(ConnectionSettings.hostAndPID)"
     options.host = ConnectionSettings.hostName
     options.prefetch = effectivePrefetch
+    options.needsExistingQueue =
+      options.limits.drains && options.declaresMissingQueue
+      && !options.queues.contains(ConnectionSettings.defaultQueue)
     if let durationPerDot { options.timePerDot = durationPerDot }
     options.retryPolicy.maxDelay = max(options.retryPolicy.maxDelay, options.retryPolicy.initialDelay)
     try checkQueueNames(in: options)

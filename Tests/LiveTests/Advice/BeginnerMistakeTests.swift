@@ -167,10 +167,10 @@ import Testing
   }
 
   @Test func `an empty line is an empty list`() throws {
-    let result = try publish("-l", input: "\n")
+    let result = try publish("-l", "--quiet", input: "\n")
     #expect(result.status == 0)
     #expect(result.error == "")
-    try expect(exists(queue), equals: false)
+    try expectEmpty(queue)
   }
 
   @Test func `a new queue is named, and that --queue takes no list or only one name`() throws {
@@ -184,6 +184,7 @@ import Testing
   }
 
   @Test func `a worker with two of --queue names --also in its log`() throws {
+    try Program.workq("declare", queue).succeed()
     let log = try Program.workq("work", "-q", "high", "-q", queue, "--drain", "--", "cat").succeed().error
     #expect(log.contains("'\(queue)' (to serve each queue: -q high --also \(queue))"), "\(log)")
   }

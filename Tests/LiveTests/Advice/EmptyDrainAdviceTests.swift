@@ -18,10 +18,13 @@ import Testing
     try #expect(!drain.inTerminal().succeed().output.contains(Self.note))
   }
 
-  @Test func `a list on stdin stays unread, and the note names the command for it`() throws {
+  @Test(arguments: [true, false])
+  func `a list on stdin stays unread, and the note names the command for it`(isDeclared: Bool) throws {
+    if isDeclared { try Program.workq("declare", queue).succeed() }
     let script = #"echo a.log | { "$0" work "$1" --drain -I -- gzip {}; sed 's/^/unread: /'; }"#
     let screen = try shell(script, queue).inTerminal().succeed().output
-    #expect(screen.contains("\(Self.note) '\(queue)'; tasks do not come from stdin"), "\(screen)")
+    #expect(screen.contains("\(isDeclared ? Self.note : "no such queue:") '\(queue)'"), "\(screen)")
+    #expect(screen.contains("tasks do not come from stdin"), "\(screen)")
     #expect(screen.contains("workq publish --lines -q \(queue))"), "\(screen)")
     #expect(screen.contains("unread: a.log"), "\(screen)")
   }
@@ -32,7 +35,7 @@ import Testing
     ["--idle-timeout", "100ms", "--", "cat"],
   ])
   func `other runs without a task get no note`(options: [String]) throws {
-    let screen = try Program.workq(["work", queue] + options).inTerminal().succeed().output
+    let screen = try Program.workq(["work", emptyQueue()] + options).inTerminal().succeed().output
     #expect(!screen.contains(Self.note), "\(screen)")
   }
 

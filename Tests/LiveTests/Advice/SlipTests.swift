@@ -39,6 +39,7 @@ import Testing
     throws
   {
     let name = "\(queue) # note"
+    try Program.workq("declare", name, queue).succeed()
     let result = try runService(command: "cat", queue: name)
     #expect(result.status == 0)
     #expect(result.error.hasPrefix("workq: WORKQ_QUEUE: "), "\(result.error)")

@@ -19,7 +19,7 @@ import Testing
       """
       \(variable)
       workq publish a; workq publish -q delayed --delay 1h a; workq publish -q once --once-per 1h a
-      workq work task_queue --drain --then next -- cat; workq work worked --also second --drain -- true
+      workq work task_queue --drain --then next -- cat; workq work worked --also second --also next --drain -- true
       workq declare declared; workq declare durable --durable
       workq publish -q retried a; workq work retried --drain --max-attempts 1 -- false || [ $? = 1 ]
       workq purge retried --delete --force; workq retry retried

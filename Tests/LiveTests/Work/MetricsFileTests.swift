@@ -58,7 +58,7 @@ import Testing
     try Data().write(to: URL(fileURLWithPath: file))
     try FileManager.default.createSymbolicLink(atPath: link, withDestinationPath: file)
     try #require(mkfifo(device, 0o600) == 0)
-    let linked = try worker(queue, ["--metrics", link, "--drain"], script: "true").run()
+    let linked = try worker(emptyQueue(), ["--metrics", link, "--drain"], script: "true").run()
     #expect(linked.status == 0, "\(linked.error)")
     try expect(FileManager.default.destinationOfSymbolicLink(atPath: link), equals: file)
     let text = try String(contentsOfFile: file, encoding: .utf8)

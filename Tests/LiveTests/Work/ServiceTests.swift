@@ -106,7 +106,7 @@ import Testing
     let start = try Self.setting("ExecStart", in: unit)
     #expect(start.contains(" --metrics %t/\(directory)/%i.prom "))
     #expect(!unit.contains("RuntimeDirectoryMode"), "0755 is the default")
-    let worker = try Self.worker(on: freshQueue(), ["WORKQ_COMMAND": "cat", "WORKQ_OPTIONS": "--drain"])
+    let worker = try Self.worker(on: emptyQueue(), ["WORKQ_COMMAND": "cat", "WORKQ_OPTIONS": "--drain"])
     try expect(worker.run().status, equals: 0)
     let path = try #require(worker.arguments[1].firstMatch(of: /--metrics (\S+)/)).1
     let attributes = try FileManager.default.attributesOfItem(atPath: String(path))

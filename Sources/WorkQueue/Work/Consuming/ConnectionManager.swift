@@ -185,10 +185,16 @@ final class ConnectionManager {
 
   // MARK: Finding the queue
 
+  /// A queue that was found once is created again if it is deleted, whatever has become of the worker's other queues.
+  private var setupTarget: QueueSetup.Target {
+    guard environment.options.needsExistingQueue, !wasConnected else { return queue.setupTarget }
+    let otherNames: [String] = environment.options.queues.filter { $0 != queue.name }
+    return .queueBeside(otherNames, name: queue.name, type: environment.options.newQueueType)
+  }
   /// The request of the queue's setup that awaits its response; nil while no setup runs.
   var pendingSetupRequest: QueueRequest? { connector.knownQueues.pendingRequest }
   /// Whether the last setup has found or created the queue; nil while that setup awaits a response.
-  var setupResult: KnownQueues.LookupResult? { connector.knownQueues.cachedResult(for: queue.setupTarget) }
+  var setupResult: KnownQueues.LookupResult? { connector.knownQueues.cachedResult(for: setupTarget) }
   /// Whether the worker has just created the queue, and the broker may not have written it to disk yet.
   var awaitsDefinitionFlush: Bool { connector.isUnflushed(queue.name) }
   /// The further connection over which a `DefinitionFlush` runs; nil at all other times.
@@ -197,8 +203,8 @@ final class ConnectionManager {
   /// Begins to check that the queue exists, and to create it if it does not.
   func startSetup() {
     if queueStartRetry == nil { queueStartRetry = QueueStartRetry() }
-    connector.knownQueues.forget(queue.setupTarget)
-    connector.startQueueSetup(queue.setupTarget)
+    connector.knownQueues.forget(setupTarget)
+    connector.startQueueSetup(setupTarget)
   }
 
   /// Takes the response to `pendingSetupRequest`, and sends the setup's next request if there is one.

@@ -67,8 +67,8 @@ final class Consumer: MonitoredConsumer {
   private(set) var lastActivityTime: Instant
   /// Whether the broker has refused the first `basic.consume` for a lasting reason, such as a missing permission.
   private(set) var isRefused: Bool = false
-  /// Whether the queue was found missing since the last subscription, which is reported once.
-  private var isQueueMissing: Bool = false
+  /// Whether the worker has begun to create the queue since the last subscription, which is reported once.
+  private var hasReportedCreation: Bool = false
   /// Whether an attempt to reconnect has failed since the queue was last found.
   private var isInOutage: Bool = false
   /// Whether a connection has ended, since the queue was last found, whose last acks the broker may not have read.
@@ -402,7 +402,7 @@ final class Consumer: MonitoredConsumer {
     subscription.didStart()
     lastActivityTime = environment.timer.turnTime
     isRefused = false
-    isQueueMissing = false
+    hasReportedCreation = false
     session.redeliveryDeadline = min(
       session.redeliveryDeadline, environment.timer.turnTime + Self.redeliveryTimeoutAfterSubscribe)
   }
@@ -430,7 +430,7 @@ final class Consumer: MonitoredConsumer {
     switch request {
     // This may also be an equal passive declare for the queue's status, whose response says the same.
     case connectionManager.pendingSetupRequest:
-      return try handleSetupResponse(response)
+      return try handleSetupResponse(response, to: request)
     case _ where listener.isAwaitingResponse(to: request):
       listener.handleResponse(response, on: connection)
     case .declarePassive(queue.name):
@@ -451,17 +451,20 @@ final class Consumer: MonitoredConsumer {
     try subscribeIfFound()
   }
 
-  private func handleSetupResponse(_ response: QueueResponse) throws(AMQPError) -> Event? {
-    queue.recordReadyCount(from: response).map(environment.report)
+  private func handleSetupResponse(_ response: QueueResponse, to request: QueueRequest) throws(AMQPError)
+    -> Event?
+  {
     var event: Event?
-    if case .failure(let error) = response, error.kind == .notFound {
-      if environment.options.declaresMissingQueue, !isQueueMissing {
-        environment.report(.creatingQueue(queue: queue.name, isAgain: wasConnected))
-      }
-      isQueueMissing = true
-      event = .queueDeleted
+    // The setup may also look for the worker's other queues.
+    if request.queueName == queue.name {
+      queue.recordReadyCount(from: response).map(environment.report)
+      if case .failure(let error) = response, error.kind == .notFound { event = .queueDeleted }
     }
     connectionManager.continueSetup(with: response)
+    if case .declare(_, isPassive: false) = connectionManager.pendingSetupRequest, !hasReportedCreation {
+      hasReportedCreation = true
+      environment.report(.creatingQueue(queue: queue.name, isAgain: wasConnected))
+    }
     try subscribeIfFound()
     guard isInOutage, isConnected else { return event }
     isInOutage = false

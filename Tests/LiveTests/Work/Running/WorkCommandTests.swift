@@ -108,7 +108,7 @@ import Testing
   }
 
   @Test func `reports a command that cannot be executed, and waits for a task, in a service`() throws {
-    let result = try Program.workq("work", "-q", freshQueue(), "--drain", "--", "no-such-command").run()
+    let result = try Program.workq("work", "-q", emptyQueue(), "--drain", "--", "no-such-command").run()
     #expect(result.status == 0)
     #expect(result.error.hasPrefix("workq: cannot run 'no-such-command': No such file"), "\(result.error)")
   }
