@@ -20,11 +20,24 @@ package struct WorkQueueRequest {
   private let preferredType: QueueType?
   /// Whether the user has given arguments by their names (`--arg`), which a quorum queue may ignore or refuse.
   private let hasRawArguments: Bool
+  /// Whether the user has given `--max-length` or `--max-bytes`, and not only such an argument by its name.
+  private let hasLengthOption: Bool
 
-  package init(_ queue: Queue, preferredType: QueueType?, hasRawArguments: Bool = false) {
+  package init(
+    _ queue: Queue, preferredType: QueueType?, hasRawArguments: Bool = false, hasLengthOption: Bool = false
+  ) {
     self.queue = queue
     self.preferredType = preferredType
     self.hasRawArguments = hasRawArguments
+    self.hasLengthOption = hasLengthOption
+  }
+
+  /// This request with `reject-publish`, if its length limit would otherwise drop tasks for good, whatever its type is.
+  private var refusingRequest: WorkQueueRequest? {
+    guard hasLengthOption, queue.dropsTasksByDefault else { return nil }
+    var refusingQueue: Queue = queue
+    refusingQueue.arguments["x-overflow"] = .text("reject-publish")
+    return WorkQueueRequest(refusingQueue, preferredType: preferredType, hasRawArguments: hasRawArguments)
   }
 
   /// Whether a property rules out the default queue.
@@ -42,6 +55,9 @@ package struct WorkQueueRequest {
 
   /// Returns the declaration with which every command creates the queue; `version` is nil for a broker that is not RabbitMQ.
   package func newDeclaration(on version: BrokerVersion?) -> Queue {
+    if queue.arguments.queueType == nil, let refusingRequest {
+      return refusingRequest.newDeclaration(on: version)
+    }
     let declaration: Queue = workQueueDeclaration(on: version)
     guard declaration.arguments.queueType == .quorum, RelatedQueueNames.isFailedQueue(queue.name) else {
       return declaration
@@ -77,12 +93,16 @@ package struct WorkQueueRequest {
   /// Returns the declarations of which an existing queue must match one, beginning with `newDeclaration(on:)`.
   ///
   /// The others are the queue as it was requested, the default queue unless the request asks for another queue, and a
-  /// worker's failed queue of any name if that differs from the request only in its `x-overflow`.
+  /// worker's failed queue of any name if that differs from the request only in its `x-overflow`. With a length limit,
+  /// a queue may refuse tasks, or may drop them as those of workq 3.1 do.
   package func acceptedDeclarations(on version: BrokerVersion?) -> [Queue] {
-    var candidates: [Queue] = [workQueueDeclaration(on: version), queue]
     let type: QueueType? = queue.arguments.queueType
+    // The refusing queues come first, because the broker creates the first declaration that it supports.
+    var candidates: [Queue] = type == nil ? refusingRequest?.acceptedDeclarations(on: version) ?? [] : []
+    candidates += [workQueueDeclaration(on: version), queue]
     if !excludesDefaultQueue, type == .quorum || (type == nil && version?.classicQueuesSkipFsync == true) {
       candidates.append(defaultQueue)
+      if let refusingRequest { candidates.append(refusingRequest.defaultQueue) }
     }
     let refusingQueue: Queue = workQueueDeclaration(on: version).refusingWhenFull
     let failedQueue: Queue = QueueSetup.failedQueueDeclaration(queue.name, version: version)
@@ -104,12 +124,18 @@ package struct WorkQueueRequest {
 extension Queue {
   /// This declaration with `reject-publish`, so that a length limit from a policy drops no task.
   ///
-  /// A user who sets a length limit expects the broker's default, which drops the oldest task.
+  /// For the queue's own length limit, `WorkQueueRequest.newDeclaration(on:)` decides.
   var refusingWhenFull: Queue {
     guard arguments["x-overflow"] == nil, !hasLengthLimit else { return self }
     var queue: Queue = self
     queue.arguments["x-overflow"] = .text("reject-publish")
     return queue
+  }
+
+  /// Whether the broker drops the oldest task of the full queue for good, although no argument asks for that.
+  package var dropsTasksByDefault: Bool {
+    hasLengthLimit && arguments["x-overflow"] == nil && arguments["x-dead-letter-exchange"] == nil
+      && arguments.queueType != .stream
   }
 
   fileprivate var sortedArguments: [FieldTable.Entry] { arguments.entries.sorted { $0.name < $1.name } }

@@ -106,7 +106,8 @@ struct Declare {
   /// Prints the warnings of `DeclareAdvice` once, because all named queues get the same properties.
   func warnAboutProperties(of names: [String], on connection: Connection) {
     guard let version = BrokerVersion(serverVersion: connection.serverVersion) else { return }
-    guard let queue = names.first.flatMap({ queueSettings.declaration(named: $0) }) else { return }
+    guard let name = names.first, queueSettings.declaration(named: name) != nil else { return }
+    let queue: Queue = queueSettings.request(named: name, preferredType: nil).newDeclaration(on: version)
     for warning in DeclareAdvice.warnings(for: queue, on: version) { console.warning(warning) }
   }
 
@@ -181,7 +182,9 @@ struct Declare {
   /// A delay queue gets no warning, because it ignores the options.
   private func warnAboutLosses(in queue: Queue, isNew: Bool, on connection: Connection) throws(AMQPError) {
     guard DelayQueue(name: queue.name) == nil else { return }
-    if isNew, let warning = DeclareAdvice.zeroLimitWarning(forNew: queue) { console.warning(warning) }
+    let dropWarning =
+      DeclareAdvice.zeroLimitWarning(forNew: queue) ?? DeclareAdvice.dropHeadWarning(forNew: queue)
+    if isNew, let dropWarning { console.warning(dropWarning) }
     let classicWarning = DeclareAdvice.restartWarning(ifClassic: queue)
     let version = BrokerVersion(serverVersion: connection.serverVersion)
     let quorumWarnings = [

@@ -94,6 +94,14 @@ enum DeclareAdvice {
       && arguments["x-dead-letter-exchange"] == nil
   }
 
+  /// Returns a warning if a new queue drops its oldest tasks, although the user has not said `--overflow drop-head`.
+  static func dropHeadWarning(forNew queue: Queue) -> String? {
+    guard queue.dropsTasksByDefault else { return nil }
+    return
+      "with these options, '\(queue.name)' drops its oldest tasks when it is full (to keep them, create it with "
+      + "--dead-letter; to refuse new tasks, with --overflow reject-publish)"
+  }
+
   /// Returns a warning if a new queue discards tasks because of a limit of 0, which means "no limit" for `--prefetch`.
   static func zeroLimitWarning(forNew queue: Queue) -> String? {
     let arguments = queue.arguments

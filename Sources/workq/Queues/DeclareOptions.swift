@@ -148,8 +148,10 @@ extension Declare {
         .value(
           "overflow", valueName: "how", complete: .values(QueueSettings.overflowModes), common: true,
           summary: "When full: drop-head or reject-publish",
-          details:
-            "`drop-head`, the default with a length limit, drops the oldest task. With `reject-publish`, `publish` exits with 75.",
+          details: """
+            With `reject-publish`, the default, `publish` exits with 75. `drop-head` drops the oldest task; it is the \
+            default with --type, and with --dead-letter, which keeps that task.
+            """,
           apply: setWordArgument("x-overflow", allowed: QueueSettings.overflowModes)),
         .value(
           "message-ttl", valueName: "duration", common: true, summary: "Expire tasks after this time",

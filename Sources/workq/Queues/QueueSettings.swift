@@ -82,7 +82,8 @@ struct QueueSettings: Equatable {
   func request(named name: String, preferredType: QueueType?) -> WorkQueueRequest {
     WorkQueueRequest(
       declaration(named: name) ?? Queue(name: name), preferredType: preferredType,
-      hasRawArguments: !extraArguments.isEmpty)
+      hasRawArguments: !extraArguments.isEmpty,
+      hasLengthOption: DeclareAdvice.lengthLimits.contains { arguments[$0] != nil })
   }
 }
 
