@@ -52,10 +52,13 @@ package struct JSONParser {
   /// `maxItemCount` limits the items of all arrays and objects together, which take far more memory than their text.
   package static func parse(_ bytes: [UInt8], maxItemCount: Int = .max) throws(Malformed) -> JSONValue {
     var parser = JSONParser(bytes, maxItemCount: maxItemCount)
-    let value = try parser.parseValue()
-    parser.skipWhitespace()
-    guard parser.nextByte == nil else { throw parser.errorAtCurrentIndex }
-    return value
+    return try parser.parseOnlyValue()
+  }
+
+  /// Returns whether a text has the syntax of exactly one JSON value.
+  static func isOneValue(_ bytes: [UInt8]) -> Bool {
+    var parser = JSONParser(bytes, checksOnlySyntax: true)
+    return (try? parser.parseOnlyValue()) != nil
   }
 
   /// Parses a text that consists of exactly one object, and returns the members in their order.
@@ -88,6 +91,13 @@ package struct JSONParser {
 
   private mutating func skipWhitespace() {
     remainingBytes = remainingBytes.drop { " \t\r\n".utf8.contains($0) }
+  }
+
+  private mutating func parseOnlyValue() throws(Malformed) -> JSONValue {
+    let value = try parseValue()
+    skipWhitespace()
+    guard nextByte == nil else { throw errorAtCurrentIndex }
+    return value
   }
 
   private mutating func parseValue() throws(Malformed) -> JSONValue {

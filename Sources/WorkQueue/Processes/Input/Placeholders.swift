@@ -7,6 +7,8 @@
 /// With `--fields`, any other text in braces names a field of the task (`TaskFields`). Then `{{` and `}}` are literal
 /// braces, and a shell's `${...}` and curl's `%{...}` stay as they are.
 ///
+/// In a `JSONTemplate`, values are escaped or checked; any other argument gets them as they are.
+///
 /// The checks of the command line use this scanner, too, so that they see exactly the placeholders that a run fills.
 package struct Placeholders {
   private enum Token: Equatable {
@@ -22,6 +24,8 @@ package struct Placeholders {
 
   private let argument: [UInt8]
   private let tokens: [Token]
+  /// The argument as JSON, with one byte for each of the `tokens`; nil if it is not JSON.
+  private let jsonTemplate: JSONTemplate?
 
   package init(in argument: [UInt8], withFields: Bool) {
     var tokens: [Token] = []
@@ -49,6 +53,8 @@ package struct Placeholders {
     }
     self.argument = argument
     self.tokens = tokens
+    jsonTemplate = JSONTemplate(
+      filledArgument: tokens.map { if case .literal(let byte) = $0 { byte } else { JSONTemplate.dummy } })
   }
 
   /// The first placeholder with its braces; nil if the argument gets no text that a publisher can choose.
@@ -113,9 +119,9 @@ package struct Placeholders {
 
   /// Returns the argument for a task with this body and these fields.
   ///
-  /// - Throws: `invalidTask` if a field is missing, or if the argument would become a path that its author cannot have
-  ///   meant. For example, an empty body would turn `data/{}` into the directory `data` itself, and `..` would turn it
-  ///   into its parent.
+  /// - Throws: `invalidTask` if a field is missing, if a value does not fit into a `JSONTemplate`, or if the argument
+  ///   would become a path that its author cannot have meant. For example, an empty body would turn `data/{}` into the
+  ///   directory `data` itself, and `..` would turn it into its parent.
   func expand(body: [UInt8], fields: TaskFields) throws(RunResult) -> [UInt8] {
     var result: [UInt8] = []
     var fieldsInDirectory: [(name: String, range: Range<Int>)] = []
@@ -128,7 +134,8 @@ package struct Placeholders {
       case .field(let placeholder):
         let field = try fields.field(for: placeholder)
         let text = try extract(
-          field.part, from: field.value[...], at: index, subject: "the field '\(field.name)'")
+          field.part, from: field.value[...], isNull: field.isNull, at: index,
+          subject: "the field '\(field.name)'")
         if result.contains(Self.slash) {
           fieldsInDirectory.append((field.name, result.count..<result.count + text.count))
         }
@@ -145,7 +152,8 @@ package struct Placeholders {
   ///
   /// An empty value has no directory, wherever its placeholder is.
   private func extract(
-    _ part: PathPart, from value: ArraySlice<UInt8>, at index: Int, subject: @autoclosure () -> String
+    _ part: PathPart, from value: ArraySlice<UInt8>, isNull: Bool = false, at index: Int,
+    subject: @autoclosure () -> String
   ) throws(RunResult) -> ArraySlice<UInt8> {
     let text = part.extract(from: value)
     let slash = Token.literal(Self.slash)
@@ -157,7 +165,8 @@ package struct Placeholders {
     if isMisleading {
       throw misleadingPathError("\(subject()) is not a file name")
     }
-    return text
+    guard let jsonTemplate else { return text }
+    return try jsonTemplate.text(for: text, isNull: isNull, at: index, subject: subject())
   }
 
   private func misleadingPathError(_ cause: String) -> RunResult {

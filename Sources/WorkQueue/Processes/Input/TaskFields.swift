@@ -66,13 +66,17 @@ package struct TaskFields {
   }
 
   /// Returns the field that the text between a placeholder's braces names, and the part that the text selects.
-  func field(for placeholder: String) throws(RunResult) -> (name: String, value: [UInt8], part: PathPart) {
+  func field(for placeholder: String) throws(RunResult) -> (
+    name: String, value: [UInt8], isNull: Bool, part: PathPart
+  ) {
     guard let match = match(for: placeholder) else {
       let missingName = Self.readings(of: placeholder).first { $0.part != .whole }?.name ?? placeholder
       throw .invalidTask(
         "the task has no field \(Self.quoted(missingName)) (it has \(listedNames); \(Self.braceAdvice))")
     }
-    return (match.name, try Self.text(of: match.source, name: match.name), match.part)
+    // A null field becomes an empty text.
+    let isNull: Bool = match.source.elementsEqual("null".utf8)
+    return (match.name, isNull ? [] : try Self.text(of: match.source, name: match.name), isNull, match.part)
   }
 
   /// Finds the field for a placeholder.
@@ -98,7 +102,6 @@ package struct TaskFields {
   }
 
   private static func text(of source: ArraySlice<UInt8>, name: String) throws(RunResult) -> [UInt8] {
-    if source.elementsEqual("null".utf8) { return [] }
     // Encoding a value again would round long numbers, and turn 1.50 into 1.5.
     guard source.first == UInt8(ascii: "\"") else { return Array(source) }
     guard case .text(let text) = try? JSONParser.parse(Array(source)) else {
