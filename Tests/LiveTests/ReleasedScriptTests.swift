@@ -59,7 +59,8 @@ import Testing
         values: "1 0 0"),
       Reader(script: "\(fail) --json --dot 0", keys: "task body", event: "started", values: "1 x"),
       Reader(
-        script: "workq work -q $q --drain --log json -- cat 2>&1", keys: "event", event: "consuming",
+        script: "workq declare $q >/dev/null; workq work -q $q --drain --log json -- cat 2>&1", keys: "event",
+        event: "consuming",
         values: "consuming"),
     ])
   func `a script finds its JSON keys and events`(reader: Reader) throws {
@@ -71,7 +72,7 @@ import Testing
     .slow,
     arguments: [
       ("workq publish -q $q x; workq work -q $q --drain --dot 0", 0, " [x] Done"),
-      ("workq publish -q $q x; workq work -q $q --drain", 0, " [x] Done"),
+      ("workq publish -q $q x; workq work -q $q --drain --fake", 0, " [x] Done"),
       ("workq publish -q other -q $q x; workq declare -q other $q", 0, ": 1 waiting, 0 consumers\n"),
       ("workq publish -q=$q -C=text/plain x; workq peek $q", 0, "text/plain"),
       ("seq 3 | workq publish -l -q=$q; workq work -q $q -c=2 -j=1 --dot 1s -- cat && echo", 0, "12\n"),
@@ -95,7 +96,7 @@ import Testing
         "cd $(mktemp -d) && workq publish --flush-spool --spool=kept -e x --delay 1m 2>&1 && echo sent", 0,
         "--exchange\nworkq: nothing to publish: there is no spool 'kept'\nsent\n"
       ),
-      ("workq work -q $q --drain -- no-such-command && echo drained", 0, "drained\n"),
+      ("workq declare $q; workq work -q $q --drain -- no-such-command && echo drained", 0, "drained\n"),
     ] as [(String, Int32, String)])
   func `a command line has its result`(script: String, status: Int32, output: String) throws {
     let result = try run(script)

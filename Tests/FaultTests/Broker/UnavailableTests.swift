@@ -104,7 +104,7 @@ import Testing
   @Test(.everyVersion) func `publish uses another broker, the spool or a retry at the queue limit`() throws {
     try Broker.shared.limit(virtualHost: vhost, "max-queues", to: 1)
     let new = freshQueue("new")
-    for arguments in [["work", "-q", new, "--drain", "--", "true"], ["declare", new]] {
+    for arguments in [["work", "-q", new, "--idle-timeout", "1m", "--", "true"], ["declare", new]] {
       let refused = try Program.workq(arguments).at(inVhost).run()
       #expect(refused.status == 75, "\(refused.error)")
       #expect(refused.error.contains("queue limit in vhost '\(vhost)' (1) is reached"), "\(refused.error)")

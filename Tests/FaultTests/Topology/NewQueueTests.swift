@@ -15,7 +15,7 @@ import Testing
     case publish = #"seq 2 | "$0" publish -l -q "$1""#
     case publishWithDelay = #"seq 2 | "$0" publish -l -q "$1" --delay 1h"#
     case declare = #""$0" declare "$1" --type quorum && seq 2 | "$0" publish -l -q "$1""#
-    case work = #""$0" work "$1" --drain -- true && seq 2 | "$0" publish -l -q "$1""#
+    case work = #""$0" work "$1" --idle-timeout 1s -- true && seq 2 | "$0" publish -l -q "$1""#
     case park = #""$0" work "$1" --count 2 --on-failure park -- false; [ $? = 1 ]"#
     case scheduleRetry = #""$0" work "$1" --count 2 --retry-delay 1h -- false"#
     case then = #""$0" work "$1" --count 2 --then "$1.next" -- cat"#

@@ -7,7 +7,8 @@ import Testing
     .enabled(
       if: try Broker.shared.version >= RabbitMQVersion(4, 3), "RabbitMQ 4.3 can turn a queue type off"),
     arguments: [
-      ["publish", "a"], ["work", "--drain", "--", "true"], ["declare"], ["declare", "--durable"],
+      ["publish", "a"], ["work", "--idle-timeout", "1s", "--", "true"], ["declare", "--max-length", "5"],
+      ["declare"], ["declare", "--durable"],
     ])
   func `a missing queue gets the broker's default type`(arguments: [String]) throws {
     let broker = try DisposableBroker.get()

@@ -8,7 +8,8 @@ import Testing
   private let queue = freshQueue("together")
 
   @Test(arguments: [
-    (["work", "--drain", "--", "true"], 0), (["work", "--drain", "--no-reconnect", "--", "true"], 0),
+    (["work", "--idle-timeout", "1s", "--", "true"], 0),
+    (["work", "--idle-timeout", "1s", "--no-reconnect", "--", "true"], 0),
     (["declare", "--type", "quorum"], 0), (["publish", "a"], 4),
     (["publish", "--unless-waiting", "9", "a"], 4),
     (["publish", "--once-per", "1h", "a"], 1),

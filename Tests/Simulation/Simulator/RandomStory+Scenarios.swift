@@ -320,7 +320,7 @@ extension RandomStory {
     if concurrency > 1 { worker += ["-j", "\(concurrency)"] }
     let simulatesWork = random.roll(0.4)
     if simulatesWork {
-      if random.roll(0.5) { worker.append("--fake") }
+      worker += random.roll(0.5) ? ["--fake"] : ["--dot", "1"]
       if random.roll(0.3) { worker.append("--drain") }
     } else {
       worker += random.pick([

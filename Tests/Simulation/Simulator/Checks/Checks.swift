@@ -252,12 +252,21 @@ final class Checks {
       }
       return
     }
+    if program.exitCode == ExitCode.configuration, program.has("--drain"),
+      wereQueuesMissing(atStartOf: program)
+    {
+      return
+    }
     let summary = Summary(of: program)
     let isExitCodeChecked = summary != nil || player.hasFaults || program.exitCode > ExitCode.tasksFailed
     if isExitCodeChecked, !program.hasExitedForOutage {
       checkExitCode(of: program, allowed: allowedExitCodes(of: run, summary: summary), quotesLastError: true)
     }
     if let summary { checkSummary(summary, of: program) }
+  }
+
+  private func wereQueuesMissing(atStartOf worker: Program) -> Bool {
+    player.broker.queues.values.allSatisfy { !worker.consumes($0) || $0.creationTime > worker.startTime }
   }
 
   /// Returns whether the first signal has met a worker that had ended by itself, and only waited for the broker.
