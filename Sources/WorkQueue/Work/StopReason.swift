@@ -9,7 +9,7 @@ package enum StopReason: Equatable, Sendable {
   case tooManyFailures(taskCount: Int)
   /// A drain has tried in vain to find out whether tasks are left.
   case countTimedOut(DrainObstacle)
-  /// The first task has the field for one of `Worker.Options.unreplacedPlaceholders`, and has not run.
+  /// The next task has the field for one of `Worker.Options.unreplacedPlaceholders`, and has not run.
   ///
   /// This is no failure, so that `DeliveryLimitGuard` protects the task although a supervisor keeps restarting the worker.
   case unreplacedField(placeholder: String)

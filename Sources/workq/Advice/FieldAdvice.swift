@@ -3,7 +3,7 @@ internal import WorkQueue
 
 /// Finds the names in braces that a worker's command gets as they are, although they may be meant as fields.
 ///
-/// Only a task can tell whether such a name is a mistake, so `FieldGuard` compares the names with the first task.
+/// Only a task can tell whether such a name is a mistake, so `FieldGuard` compares the names with each task.
 struct FieldAdvice {
   /// The programs in whose own syntax `{name}` can have the name of a field.
   private static let programsWithOwnNames: Set<String> = [

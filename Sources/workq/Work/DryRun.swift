@@ -30,9 +30,9 @@ struct DryRun {
       for queue in options.queues where shownCount < wantedCount {
         let (listing, waiting) = try list(
           queue, taskCount: wantedCount - shownCount, with: preview, browser: browser)
-        if shownCount == 0, let firstTask = waiting.tasks.first,
-          let placeholder = TaskFields.first(of: options.unreplacedPlaceholders, in: firstTask.message.body)
-        {
+        for task in waiting.tasks {
+          guard let placeholder = TaskFields.first(of: options.unreplacedPlaceholders, in: task.message.body)
+          else { continue }
           throw WorkerRefusal.failure(forUnreplaced: placeholder, settings: settings)
         }
         shownCount += listing.taskCount

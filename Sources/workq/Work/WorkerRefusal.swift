@@ -19,7 +19,7 @@ enum WorkerRefusal {
         + "(put a command after '--'; to simulate work, add --fake)")
   }
 
-  /// Returns the failure of a worker whose first task has the field for a placeholder that is not replaced.
+  /// Returns the failure of a worker whose next task has the field for a placeholder that is not replaced.
   static func failure(forUnreplaced placeholder: String, settings: Settings) -> Failure {
     failure(FieldAdvice(settings).reasonForLoss(of: placeholder), settings: settings)
   }

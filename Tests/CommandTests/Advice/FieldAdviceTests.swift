@@ -4,7 +4,7 @@ import WorkQueue
 
 @testable import workq
 
-/// Which names in braces stop a worker once the first task is known.
+/// Which names in braces stop a worker once a task is known.
 @Suite(.units) struct FieldAdviceTests {
   private func reason(_ line: String, task: String = #"{"File": "a.jpg", "name": "x"}"#) throws -> String? {
     let advice = FieldAdvice(

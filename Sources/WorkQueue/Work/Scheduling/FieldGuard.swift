@@ -1,21 +1,18 @@
 internal import AMQP
 
-/// Checks whether the worker's first task has a field whose placeholder reaches the command as it is.
+/// Stops the worker before a task that has a field whose placeholder would reach the command as it is.
 ///
-/// A command such as `rm -f {file}` succeeds without `--fields`, and would use up every task.
+/// A command such as `rm -f {file}` succeeds without `--fields`, and would use up every task. The first task usually shows
+/// that, but is not enough: up to RabbitMQ 4.2, repeated refusals move it to the tail of a quorum queue, and the next task
+/// may lack the field (`FieldGuardTests`).
 struct FieldGuard {
-  /// The texts in braces that stop the worker, which are empty once a task may start.
-  private var placeholders: [String]
+  private let placeholders: [String]
 
   init(_ options: Worker.Options) { placeholders = options.unreplacedPlaceholders }
 
-  /// Takes note of the next task to start, and returns why the worker must stop instead; nil if the task may start.
-  mutating func inspect(_ task: HeldTask) -> StopReason? {
+  /// Returns why the worker must stop instead of starting a task; nil if the task may start.
+  func stopReason(before task: HeldTask) -> StopReason? {
     guard !placeholders.isEmpty else { return nil }
-    if let placeholder = TaskFields.first(of: placeholders, in: task.message.body) {
-      return .unreplacedField(placeholder: placeholder)
-    }
-    placeholders = []
-    return nil
+    return TaskFields.first(of: placeholders, in: task.message.body).map { .unreplacedField(placeholder: $0) }
   }
 }

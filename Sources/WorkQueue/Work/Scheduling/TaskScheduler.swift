@@ -33,7 +33,7 @@ final class TaskScheduler {
   /// The runner if it has processes; nil if the work is simulated.
   let commandRunner: (any CommandRunner)?
   private var policy: RedeliveryPolicy
-  private var fieldGuard: FieldGuard
+  private let fieldGuard: FieldGuard
   /// The latest start of an attempt that has ended; before the first result, when the worker started.
   ///
   /// If this time is recent, the worker runs short tasks. A task that is still running may turn out to be long.
@@ -233,7 +233,7 @@ final class TaskScheduler {
   /// - Parameter hasPendingBarrier: Whether the broker may not yet have read the ack of a replaced task.
   func startTasks(hasPendingBarrier: Bool) {
     while let task = tasks.nextToStart(), mayStart(task) {
-      if let refusal = fieldGuard.inspect(task) {
+      if let refusal = fieldGuard.stopReason(before: task) {
         shutdown.begin(refusal)
         break
       }

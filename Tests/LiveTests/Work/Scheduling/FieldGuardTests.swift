@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// A worker stops if its first task has a field whose name in braces would reach the command as it is.
+/// A worker stops before a task that has a field whose name in braces would reach the command as it is.
 @Suite(.live) struct FieldGuardTests {
   private let queue = freshQueue("fields")
 
@@ -35,6 +35,15 @@ import Testing
     try publishTable(["--header", "customer=acme"])
     try expect(Program.workq(["work", queue, "--drain", "--quiet"] + words).run().status, equals: 64)
     try expectWaiting(in: queue, equals: 2)
+  }
+
+  @Test(arguments: ["classic", "quorum"])
+  func `a task without the field does not lift the refusal for the others`(type: String) throws {
+    try Program.workq("declare", queue, "--type", type).succeed()
+    try publish([#"{"other": 1}"#, #"{"Name": "A"}"#], to: queue)
+    try expect(Program.workq("work", queue, "--dry-run", "--", "echo", "{Name}").run().status, equals: 64)
+    try expect(Program.workq("work", queue, "--drain", "--", "echo", "{Name}").run().status, equals: 64)
+    try #expect(drain(queue).map(\.text).contains(#"{"Name": "A"}"#))
   }
 
   /// Each refusal requeues the first task, which then gets headers from the broker and from its replacement.
