@@ -143,7 +143,7 @@ struct ShellScript {
   }
 
   private var readsInput: Bool {
-    let namesStandardInput = ["/dev/stdin", "/dev/fd/0", "<&0"].contains { text.contains($0.utf8) }
+    let namesStandardInput = ["/dev/stdin", "/fd/0", "<&0"].contains { text.contains($0.utf8) }
     return namesStandardInput
       || commandsWithScriptInput.contains { $0.copiesInput || Self.isReadOfStandardInput($0) }
   }

@@ -304,7 +304,7 @@ struct WorkSettings: Equatable {
     }
     if let directory = Environment["TMPDIR"] { command.temporaryDirectory = directory }
     // A command that opens stdin again by its path gets a file offset of its own, so workq would not see its reads.
-    let reopensStdin = settings.operands.contains { $0.contains("/dev/stdin") || $0.contains("/dev/fd/0") }
+    let reopensStdin = settings.operands.contains { $0.contains("/dev/stdin") || $0.contains("/fd/0") }
     let showsNotes = Console.stderrIsTerminal && !settings.output.isQuiet
     command.unreadStdinReason = advice.unreadStdinReason
     command.detectsUnreadStdin = (showsNotes || command.unreadStdinReason != nil) && !reopensStdin

@@ -73,6 +73,7 @@ import Testing
     "set -e; x=$(read -r line; echo $line)", "set -e; if [ -t 0 ]; then read -r answer; fi; date",
     "set -e; test -t 0 && read -r answer; date", "exec 2> >(while read x; do :; done); cat",
     "log() { while read x; do :; done; }; sort > >(log) 2> >(log)", "tee >(while read x; do :; done)",
+    #"cp /proc/self/fd/0 out "$@""#,
   ])
   func `a script that can find its task, or needs none, is left alone`(script: String) throws {
     let advice = try advice([], ["bash", "-c", script])
