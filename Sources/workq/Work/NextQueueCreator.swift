@@ -5,7 +5,7 @@ internal import WorkQueue
 /// Creates the queue of `--then` although no task has succeeded, because a drain of a missing queue fails.
 ///
 /// A worker that runs until it is stopped does this before its run. A bounded run does it at its end, so that a drain of a
-/// misspelt queue creates nothing.
+/// misspelt queue creates nothing, and `--max-time` holds for a silent broker.
 struct NextQueueCreator {
   /// How long the creation may take, for each broker.
   private static let timeoutPerBroker: Duration = .seconds(5)
@@ -14,6 +14,18 @@ struct NextQueueCreator {
   let brokers: BrokerList
   let connectionOptions: Connection.Options
   let report: (WorkerEvent) -> Void
+
+  var isDueBeforeRun: Bool { options.outputRouting.nextQueue != nil && !options.limits.isBounded }
+
+  /// Returns whether a bounded run has published no output, and has ended in a way after which a script may continue.
+  func isDue(after exitReason: Worker.ExitReason) -> Bool {
+    guard options.limits.isBounded, case .stopped(let reason, let counts) = exitReason, counts[.done] == 0
+    else {
+      return false
+    }
+    if case .signal = reason { return !options.limits.hasGoal }
+    return reason == .limitReached
+  }
 
   /// Creates the queue if the worker has one, and it is missing.
   ///

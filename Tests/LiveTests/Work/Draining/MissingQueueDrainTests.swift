@@ -1,3 +1,4 @@
+import Foundation
 import TestSupport
 import Testing
 
@@ -79,6 +80,16 @@ import Testing
   @Test func `a worker that stays creates the queue of --then at its start`() throws {
     let running = try worker("first", ["--then", "q"], script: "cat").at(host.broker).start()
     try running.waitForError("waiting for tasks")
+    try expect(existing("q"), equals: ["q"])
+  }
+
+  @Test func `a worker with a time limit creates the queue of --then when a signal stops it`() throws {
+    try host.sh("workq declare first")
+    let running = try worker("first", ["--then", "q", "--max-time", "1h"], script: "cat").at(host.broker)
+      .start()
+    try waitUntil("the worker consumes") { try consumers(of: "first", at: host.broker) == 1 }
+    running.signal(SIGTERM)
+    try expect(running.end().status, equals: 0)
     try expect(existing("q"), equals: ["q"])
   }
 
