@@ -104,6 +104,14 @@ package struct WorkQueueRequest {
       candidates.append(defaultQueue)
       if let refusingRequest { candidates.append(refusingRequest.defaultQueue) }
     }
+    if type == nil, hasLengthOption, queue.arguments["x-overflow"]?.text == "drop-head" {
+      // A queue without the argument drops its head, too.
+      var plainQueue: Queue = queue
+      plainQueue.arguments["x-overflow"] = nil
+      let plainRequest = WorkQueueRequest(
+        plainQueue, preferredType: preferredType, hasRawArguments: hasRawArguments)
+      candidates += plainRequest.acceptedDeclarations(on: version)
+    }
     let refusingQueue: Queue = workQueueDeclaration(on: version).refusingWhenFull
     let failedQueue: Queue = QueueSetup.failedQueueDeclaration(queue.name, version: version)
     if refusingQueue.sortedArguments == failedQueue.sortedArguments { candidates.append(refusingQueue) }

@@ -44,6 +44,7 @@ import Testing
     let type = isQuorum ? "--type quorum --delivery-limit 1000000000" : "--type classic"
     try host.sh(
       "workq declare q --max-length 1 \(type); workq publish -q q old; workq declare q --max-length 1")
+    try host.sh("workq declare q --max-length 1 --overflow drop-head")
     let result = try host.sh("workq declare q --max-length 1 --recreate --force")
     #expect(result.output.hasPrefix("q: recreated, 1 waiting"), "\(result.output)")
     try host.sh("workq declare q --max-length 1 --overflow reject-publish")
