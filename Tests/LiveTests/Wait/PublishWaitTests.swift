@@ -46,6 +46,8 @@ import Testing
   }
 
   @Test func `names three tasks for each reason, and says where the others are`() throws {
+    // A queue that the worker is just creating can nack a task, whose retry would change the order.
+    try Program.workq("declare", queue).succeed()
     let publish = try publish(9)
     _ = try work(["--count", "9", "--on-exit", "4=drop"], "read n; exit $((n <= 5 ? 3 : 4))").end()
     let failures =
