@@ -65,13 +65,6 @@ package struct TaskCounts: Equatable, Sendable {
   package var scheduledRetryCount: Int = 0
   /// The tasks whose parking this worker has postponed, and that have not come back; set only in the sum of all queues.
   package var awaitingParkingCount: Int = 0
-  /// This worker's retries that were due at its stop, and have not started here, by the name of their work queue.
-  ///
-  /// Each retry either waits in that queue, or has gone to another worker. This is set only at the worker's exit, and
-  /// not if the worker has run out of tasks.
-  package internal(set) var overdueRetriesByQueue: [String: Int] = [:]
-  /// This worker's retries that are still to come, with those by the broker; set only when it has run out of tasks.
-  package internal(set) var leftRetryCount: Int = 0
   /// The files of `--output-dir` that have lost output after their tasks were done; set only at the worker's exit.
   package internal(set) var incompleteFileCount: Int = 0
   /// The runs of the command that have failed, whatever has become of their tasks.

@@ -19,12 +19,10 @@ struct NextQueueCreator {
 
   /// Returns whether a bounded run has published no output, and has ended in a way after which a script may continue.
   func isDue(after exitReason: Worker.ExitReason) -> Bool {
-    guard options.limits.isBounded, case .stopped(let reason, let counts) = exitReason, counts[.done] == 0
-    else {
-      return false
-    }
-    if case .signal = reason { return !options.limits.hasGoal }
-    return reason == .limitReached
+    guard options.limits.isBounded, case .stopped(let findings) = exitReason, findings.counts[.done] == 0
+    else { return false }
+    if case .signal = findings.reason { return !options.limits.hasGoal }
+    return findings.reason == .limitReached
   }
 
   /// Creates the queue if the worker has one, and it is missing.

@@ -71,7 +71,7 @@ import Testing
     scene.evaluate(after: .seconds(1))
     #expect(!scene.consumer.isStatusPending, "deliveries may arrive until basic.cancel-ok")
     scene.consumer.isSubscribed = false
-    try expect(scene.count(ready: 0, consumers: 0), equals: .noTasksLeft)
+    try expect(scene.count(ready: 0, consumers: 0), equals: .ended(.emptyQueues))
   }
 
   @Test(arguments: [.milliseconds(600), .seconds(2), .seconds(10)] as [Duration])
@@ -80,7 +80,7 @@ import Testing
     scene.retries.add(Message(body: []), of: "q", after: delay, from: scene.worker.timer.turnTime)
     try scene.count(ready: 0)
     scene.consumer.isSubscribed = false
-    try expect(scene.count(ready: 0, consumers: 0), equals: .noTasksLeft)
+    try expect(scene.count(ready: 0, consumers: 0), equals: .ended(.emptyQueues))
   }
 
   @Test func `a drain waits for a retry that is due, but has not arrived yet`() throws {
@@ -143,14 +143,15 @@ import Testing
     }
     try expect(scene.reachRetryCheck(finding: FamilySnapshot(retries: 2)), equals: .keepRunning)
     #expect(!scene.monitor.wantsTasks)
-    #expect(scene.settle(after: .seconds(5)) == .noTasksLeft)
-    #expect(scene.monitor.countedRetries == [CountedRetries(queue: "q", count: 2, hasOtherConsumer: false)])
+    #expect(scene.settle(after: .seconds(5)) == .ended(.emptyQueues))
+    #expect(
+      scene.monitor.drain.countedRetries == [CountedRetries(queue: "q", count: 2, hasOtherConsumer: false)])
   }
 
   @Test func `a drain with a retry of its own does not count those of other runs`() throws {
     let scene = Scene { $0.drains = true }
     scene.retries.add(Message(body: []), of: "q", after: .seconds(60), from: scene.worker.timer.turnTime)
-    try expect(scene.reachRetryCheck(finding: FamilySnapshot(retries: 2)), equals: .noTasksLeft)
+    try expect(scene.reachRetryCheck(finding: FamilySnapshot(retries: 2)), equals: .ended(.emptyQueues))
     #expect(scene.counter.recounts.isEmpty)
   }
 
@@ -167,7 +168,7 @@ import Testing
     scene.consumer.isSubscribed = true
     scene.counter.result = .counted([FamilySnapshot(retries: 0, consumers: 1)])
     #expect(scene.evaluate(after: .seconds(2)) == .keepRunning)
-    #expect(scene.monitor.countedRetries.isEmpty)
+    #expect(scene.monitor.drain.countedRetries.isEmpty)
     try scene.count(ready: 0)
     #expect(scene.counter.searchCount == 2)
   }
@@ -233,7 +234,8 @@ import Testing
     #expect(!scene.consumer.isDeclarePending, "the queue may still be busy")
     scene.consumer.isGetPending = false
     try expect(
-      scene.count(ready: readyCount, consumers: 0), equals: readyCount == 0 ? .noTasksLeft : .keepRunning)
+      scene.count(ready: readyCount, consumers: 0),
+      equals: readyCount == 0 ? .ended(.emptyQueues) : .keepRunning)
   }
 
   @Test(arguments: [true, false])
@@ -258,14 +260,14 @@ import Testing
     scene.consumer.isConnected = true
     scene.evaluate()
     #expect(scene.worker.timer.nextWakeUp == scene.worker.timer.turnTime + .seconds(10))
-    #expect(scene.evaluate(after: .seconds(10)) == .noTasksLeft)
+    #expect(scene.evaluate(after: .seconds(10)) == .ended(.idleTimeout))
   }
 
   @Test func `the maximum time ends a run even while a task is running`() {
     let scene = Scene { $0.maxTime = .seconds(2) }
     scene.worker.deliver("long.....")
     #expect(scene.evaluate(after: .seconds(1)) == .keepRunning)
-    #expect(scene.evaluate(after: .seconds(1)) == .timeUp)
+    #expect(scene.evaluate(after: .seconds(1)) == .ended(.timeUp))
   }
 
   @Test func `a drain gives up after 30 s in which only an unconfirmed copy is left`() {

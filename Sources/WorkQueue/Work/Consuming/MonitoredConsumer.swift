@@ -1,7 +1,7 @@
 internal import AMQP
 internal import SystemSupport
 
-/// What `QueuePrioritizer` and `ExitMonitor` know about the consumer of a queue.
+/// What `QueuePrioritizer`, `ExitMonitor` and `Drain` know about the consumer of a queue.
 ///
 /// `Consumer` implements this over a connection, and unit tests implement it without one.
 protocol MonitoredConsumer: AnyObject {

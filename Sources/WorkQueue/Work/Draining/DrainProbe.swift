@@ -218,7 +218,7 @@ final class DrainProbe: FamilyCounter {
       throw error
     case (_, .queueResponse(.declarePassiveUnlessLocked(let queue, _), .success(let status)))
     where status.mayBeFalselyEmpty && RelatedQueueNames.isRelatedQueue(queue):
-      // A false zero would hide retries. For a work queue, `ExitMonitor` has counts of its own.
+      // A false zero would hide retries. For a work queue, `Drain` has counts of its own.
       scheduleRetry(
         after: AMQPError(.unavailable, operation: "inspect queue '\(queue)'", detail: "its leader is slow"))
     case (_, .queueResponse(_, let response)):

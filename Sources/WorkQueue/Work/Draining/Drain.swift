@@ -1,0 +1,283 @@
+internal import AMQP
+internal import SystemSupport
+
+/// Finds out whether an idle worker with `--drain` has run out of tasks.
+///
+/// One ready count of zero does not prove that a queue is empty. The count leaves out deliveries that are on their way,
+/// and a busy quorum queue may respond with zeros for everything. So a drain takes two steps:
+///
+/// 1. While subscribed, it needs a count of zero from a response that also counts at least one consumer.
+/// 2. It then cancels the subscriptions. `basic.cancel-ok` follows all deliveries, so if none has come, a second zero
+///    is final.
+///
+/// A throttled worker cannot take the first step, and may have just requeued more tasks than the queue applies in seconds. So it
+/// verifies a count of zero with `basic.get`, whose response follows the nacks, and then counts once more.
+///
+/// No count includes the tasks that a reader such as `workq peek` holds. So between the two steps, the drain waits until
+/// each queue has been without a reader. It is still subscribed then, and gets what one reader returns before the next
+/// reader can take it. That search also finds the retry queues. If there are any, a `RetryCheck` follows the second step.
+///
+/// The stories drain-of-late-task, drain-of-returned-task and drain-beside-reader show the races.
+final class Drain<Source: MonitoredConsumer> {
+  /// What the other parts of the worker know in this pass.
+  struct Situation {
+    /// Whether the worker's own gates, such as `--rate`, keep it from subscribing.
+    let isThrottled: Bool
+    /// The retries that this worker has scheduled.
+    let retries: RetryCalendar
+    /// Until when a task that this worker has requeued may be missing from the ready count.
+    let requeueDeadline: Instant
+  }
+
+  enum Outcome {
+    case keepRunning
+    case finished
+    case timedOut(DrainObstacle)
+  }
+
+  /// The state of a count of the work queues, by passive declares on the consumers' connections.
+  private enum Count {
+    /// A `basic.get` must precede the count.
+    case unverified
+    case due(at: Instant)
+    case sent
+  }
+
+  /// The phases in their order; any sign of a task leads back to the first one.
+  private enum Phase {
+    case awaitingFirstZero(Count)
+    case searchingForReaders
+    /// The families have the retry queues that the search has found.
+    case awaitingFinalZero(Count, families: [QueueFamily])
+    case checkingRetries(RetryCheck)
+  }
+
+  /// How long the worker must be idle before the first count, because the next delivery may be on its way.
+  private static var firstCountDelay: Duration { .milliseconds(20) }
+  private static var countInterval: Duration { .milliseconds(250) }
+  /// The interval between counts while no task may start here, and only other workers can empty the queues.
+  private static var throttledCountInterval: Duration { .seconds(5) }
+  /// After this many responses without a consumer, zero is believed: a queue that was force-deleted and recreated has
+  /// none.
+  private static var maxDoubts: Int { 40 }
+
+  private let consumers: [Source]
+  private let counter: any FamilyCounter
+  private let limits: RunLimits
+  private let tasks: TaskTable
+  private let timer: LoopTimer
+  private let report: (WorkerEvent) -> Void
+  private var phase: Phase = .awaitingFirstZero(.due(at: .past))
+  /// How many counts of zero were not believed since the last task.
+  private var doubtCount: Int = 0
+  /// When a reader or a retry queue may last have returned tasks, from which time `--idle-timeout` counts anew.
+  private(set) var lastSignOfTasks: Instant = .past
+  /// The queues for whose retries the drain has said that it waits.
+  private var announcedQueues: Set<String> = []
+
+  init(
+    consumers: [Source], counter: any FamilyCounter, limits: RunLimits, tasks: TaskTable, timer: LoopTimer,
+    report: @escaping (WorkerEvent) -> Void
+  ) {
+    self.consumers = consumers
+    self.counter = counter
+    self.limits = limits
+    self.tasks = tasks
+    self.timer = timer
+    self.report = report
+  }
+
+  // MARK: What the phase implies
+
+  /// Whether the worker should subscribe to its queues.
+  var wantsTasks: Bool {
+    switch phase {
+    case .awaitingFirstZero, .searchingForReaders: true
+    case .awaitingFinalZero: false
+    case .checkingRetries(let check): check.isWaiting
+    }
+  }
+
+  /// Whether `--idle-timeout` may end the run, which it must not while the drain is deciding on its exit code.
+  var obeysIdleTimeout: Bool { if case .searchingForReaders = phase { false } else { wantsTasks } }
+
+  /// The retries that the drain has counted since its last task.
+  var countedRetries: [CountedRetries] {
+    if case .checkingRetries(let check) = phase { check.retries } else { [] }
+  }
+
+  // MARK: Transitions
+
+  /// Forgets all counts, because the worker has become busy or idle.
+  func reset() {
+    doubtCount = 0
+    // Several queues are all subscribed only after the prioritizer has found them empty, so no delivery is on its way.
+    beginAnew(countingAt: timer.turnTime + (consumers.count > 1 ? .zero : Self.firstCountDelay))
+  }
+
+  /// Continues the current phase; call this in each pass in which the worker is idle.
+  func advance(in situation: Situation) -> Outcome {
+    switch phase {
+    case .awaitingFirstZero, .awaitingFinalZero: advanceCount(in: situation)
+    case .searchingForReaders: advanceSearch(in: situation)
+    case .checkingRetries(let check): advance(check)
+    }
+  }
+
+  /// Returns to the first step, and gives up what the later phases have found out.
+  private func beginAnew(countingAt time: Instant) {
+    if case .awaitingFirstZero = phase { return setCount(.due(at: time)) }
+    counter.reset()
+    lastSignOfTasks = timer.turnTime
+    enter(.awaitingFirstZero(.due(at: time)))
+  }
+
+  private func enter(_ newPhase: Phase) {
+    phase = newPhase
+    timer.setNeedsAnotherPass()
+  }
+
+  // MARK: The two counts
+
+  private var count: Count {
+    switch phase {
+    case .awaitingFirstZero(let count), .awaitingFinalZero(let count, _): count
+    case .searchingForReaders, .checkingRetries: preconditionFailure("only the two steps have a count")
+    }
+  }
+
+  private func setCount(_ count: Count) {
+    if case .awaitingFinalZero(_, let families) = phase {
+      phase = .awaitingFinalZero(count, families: families)
+    } else {
+      phase = .awaitingFirstZero(count)
+    }
+  }
+
+  /// Judges the responses to the last passive declares, and sends the next ones when they are due.
+  private func advanceCount(in situation: Situation) -> Outcome {
+    // The count behind a `basic.get` waits for the response, by which a busy queue has caught up.
+    guard !consumers.contains(where: \.isStatusPending) else { return .keepRunning }
+    if let retryTime = nextAwaitedRetry(in: situation.retries) { beginAnew(countingAt: retryTime) }
+    if case .sent = count {
+      scheduleCountUnlessEmpty(in: situation)
+      if case .sent = count { return finishStep(in: situation) }
+    }
+
+    let expectsSubscriptions: Bool = wantsTasks && !situation.isThrottled
+    let areSubscriptionsSteady = consumers.allSatisfy {
+      expectsSubscriptions ? $0.isSubscribed : $0.isUnsubscribed
+    }
+    if case .unverified = count, areSubscriptionsSteady {
+      setCount(.due(at: timer.turnTime))
+      for consumer in consumers { consumer.verifyEmptyStatus() }
+    } else if case .due(let time) = count, timer.isDueOrSchedule(time), areSubscriptionsSteady {
+      setCount(.sent)
+      for consumer in consumers { consumer.requestStatus() }
+    }
+    return .keepRunning
+  }
+
+  /// Schedules another count, unless the last responses have a zero that can be believed.
+  private func scheduleCountUnlessEmpty(in situation: Situation) {
+    if consumers.contains(where: { $0.readyCount > 0 }) {
+      let interval: Duration = situation.isThrottled ? Self.throttledCountInterval : Self.countInterval
+      return beginAnew(countingAt: timer.turnTime + interval)
+    }
+    // In transaction mode, a nack stays in the buffer until the broker has committed the previous round.
+    let hasBufferedSettlements = consumers.contains { !$0.queue.pendingAcks.isEmpty }
+    let mayMissRequeuedTask = hasBufferedSettlements || timer.currentTime() < situation.requeueDeadline
+    let missesOwnConsumer =
+      wantsTasks && !situation.isThrottled && consumers.contains { $0.status?.consumerCount == 0 }
+    guard mayMissRequeuedTask || (missesOwnConsumer && doubtCount < Self.maxDoubts) else { return }
+    doubtCount += 1
+    setCount(.due(at: timer.turnTime + Self.countInterval))
+  }
+
+  /// Begins what follows a count of zero; after the second step, that is the end unless other runs may have left retries.
+  private func finishStep(in situation: Situation) -> Outcome {
+    guard case .awaitingFinalZero(_, let families) = phase else {
+      counter.beginSearch()
+      enter(.searchingForReaders)
+      return .keepRunning
+    }
+    let hasRetryQueue: Bool = families.contains { $0.members.contains { $0.role == .retry } }
+    // A retry of this worker decides the exit code, whatever other runs have left.
+    let hasOwnRetry: Bool = situation.retries.scheduledCount(after: timer.currentTime()) > 0
+    guard hasRetryQueue, !hasPostponedParking, !hasOwnRetry else { return .finished }
+    enter(.checkingRetries(makeRetryCheck(of: families)))
+    return .keepRunning
+  }
+
+  /// Returns until when the drain waits for its next retry, or nil if it waits for none.
+  ///
+  /// A drain waits for all its retries if the options say so, and otherwise for those that are on their way, or are due
+  /// within `--idle-timeout`.
+  private func nextAwaitedRetry(in retries: RetryCalendar) -> Instant? {
+    let now = timer.currentTime()
+    return limits.waitsForRetries
+      ? retries.nextExpectedTime(gracePeriod: RetryCalendar.drainGracePeriod, now: now)
+      : retries.nextExpectedTime(dueBy: now + (limits.idleTimeout ?? .zero), now: now)
+  }
+
+  // MARK: Readers, and the retries of other runs
+
+  private func advanceSearch(in situation: Situation) -> Outcome {
+    switch counter.advance() {
+    case .pending:
+      break
+    case .awaitingReader:
+      lastSignOfTasks = timer.turnTime
+    case .timedOut(let obstacle):
+      return .timedOut(obstacle)
+    case .counted(let snapshots):
+      let families: [QueueFamily] = snapshots.map(\.family)
+      var check: RetryCheck = makeRetryCheck(of: families)
+      let mayWait: Bool = !situation.isThrottled && !hasPostponedParking
+      guard mayWait, check.waitAtOnce(after: snapshots) == .beganWaiting else {
+        return beginSecondStep(families: families, in: situation)
+      }
+      beginWaiting(for: check)
+    }
+    return .keepRunning
+  }
+
+  private func beginSecondStep(families: [QueueFamily], in situation: Situation) -> Outcome {
+    // A refused `basic.get` would requeue the unpublishable tasks, which make this run fail anyway.
+    let needsGet: Bool = !consumers.allSatisfy(\.isSubscribed) && tasks.unpublishableCount == 0
+    enter(.awaitingFinalZero(needsGet ? .unverified : .due(at: timer.turnTime), families: families))
+    // A retry may have become due during the search, and then the subscriptions must stay.
+    return advanceCount(in: situation)
+  }
+
+  private func makeRetryCheck(of families: [QueueFamily]) -> RetryCheck {
+    RetryCheck(families: families, counter: counter, waitsForRetries: limits.waitsForRetries, timer: timer)
+  }
+
+  /// Whether tasks wait in the retry queues for room in a failed queue, perhaps for ever.
+  ///
+  /// No count tells those from the retries of other runs. So the drain waits for neither, and fails in any case.
+  private var hasPostponedParking: Bool { consumers.contains { $0.queue.counts[.postponed] > 0 } }
+
+  private func beginWaiting(for check: RetryCheck) {
+    enter(.checkingRetries(check))
+    for retries in check.retries where !retries.hasOtherConsumer {
+      let isNews: Bool = announcedQueues.insert(retries.queue).inserted
+      if isNews { report(.awaitingRetries(queue: retries.queue, count: retries.count)) }
+    }
+  }
+
+  private func advance(_ retryCheck: RetryCheck) -> Outcome {
+    var check: RetryCheck = retryCheck
+    let outcome: RetryCheck.Outcome = check.advance()
+    phase = .checkingRetries(check)
+    switch outcome {
+    case .keepRunning: break
+    case .beganWaiting: beginWaiting(for: check)
+    case .mustBeginAnew: beginAnew(countingAt: timer.turnTime)
+    case .mayExit: return .finished
+    case .timedOut(let obstacle): return .timedOut(obstacle)
+    }
+    return .keepRunning
+  }
+}
