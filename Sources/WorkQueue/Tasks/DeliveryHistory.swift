@@ -14,6 +14,11 @@ package struct DeliveryHistory: Equatable, Sendable {
   let failedDeliveryCount: Int
   /// Whether no reading and no orderly stop can have raised `deliveryCount`, because its queue counts nacks separately.
   let countsOnlyFailures: Bool
+  /// Whether the delivery counts may be those of another queue, which RabbitMQ 4.3 continues after dead-lettering.
+  ///
+  /// Such a task is marked as redelivered at once, so it looks just like a task that has failed in this queue. Only after
+  /// a requeue does its `x-acquired-count` begin anew (`BrokerRetryTests`).
+  let mayHaveForeignCounts: Bool
   /// The number of runs that were started since the last finished run, according to the header `TaskHeaders.starts`.
   package let recordedStarts: Int
   /// Whether the task was delivered before, as this message or as the original that this message replaces.
@@ -29,6 +34,8 @@ package struct DeliveryHistory: Equatable, Sendable {
     let acquiredCount: Int = headers?.count(forHeader: "x-acquired-count") ?? 0
     countsOnlyFailures = acquiredCount > 0 && deliveryCount <= acquiredCount
     failedDeliveryCount = acquiredCount > 0 && deliveryCount > acquiredCount ? 0 : deliveryCount
+    mayHaveForeignCounts =
+      deliveryCount > failedDeliveryCount || DeathRecord.all(in: headers).contains { !$0.isEndOfDelay }
     recordedStarts = headers?.count(forHeader: TaskHeaders.starts) ?? 0
     wasDeliveredBefore = isRedelivered || headers?[TaskHeaders.starts] != nil
     // A quorum queue of RabbitMQ 4.3 counts a nack only in `x-acquired-count`, so either header rules out a classic
@@ -40,16 +47,6 @@ package struct DeliveryHistory: Equatable, Sendable {
 }
 
 extension Delivery {
-  /// Whether the delivery counts may be those of another queue, which RabbitMQ 4.3 continues after dead-lettering.
-  ///
-  /// Such a task is marked as redelivered at once, so it looks just like a task that has failed in this queue. Only after
-  /// a requeue does its `x-acquired-count` begin anew (`BrokerRetryTests`).
-  var mayHaveForeignCounts: Bool {
-    let history: DeliveryHistory = history
-    return history.deliveryCount > history.failedDeliveryCount
-      || DeathRecord.all(in: message.properties.headers).contains { !$0.isEndOfDelay }
-  }
-
   package var history: DeliveryHistory {
     DeliveryHistory(headers: message.properties.headers, isRedelivered: isRedelivered)
   }

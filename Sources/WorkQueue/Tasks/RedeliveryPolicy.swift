@@ -14,7 +14,7 @@ internal import SystemSupport
 ///
 /// 1. **Parking.** A redelivered task with five recorded starts is parked in the failed queue instead of run.
 /// 2. **Suspects.** A task with a delivery count of three or more is a *suspect*, and so is a redelivered task with a
-///    recorded start; `isSuspect` has the rule for classic queues. A suspect is replaced, and only its copy runs.
+///    recorded start; `decideStart` has the rule for classic queues. A suspect is replaced, and only its copy runs.
 /// 3. **Blame.** The copy records one more start if the suspect can have been running in a crashed worker; see `isBlamed`.
 ///    No evidence of a crash is needed for that, because the copy loses its starts when a run ends.
 /// 4. **Refused copies.** A full queue refuses the copy, so the suspect runs as it is, and its delivery count stands in for
@@ -30,21 +30,56 @@ internal import SystemSupport
 ///    look like a crash, or bring the task closer to a delivery limit. The copy has the same recorded starts.
 ///
 /// The scheduler calls `decideStay` when a task arrives. The task's *turn* comes when one of the worker's `--jobs` is free
-/// for it. Then the scheduler calls `decideStart` once, and `decideHoldBack` until the task starts. `--retry-by broker`
-/// counts attempts by the delivery count, so there these rules replace only a task that `--no-ack` has acked.
+/// for it. Then the scheduler calls `beginTurn`, `decideStart` and `decideHoldBack`, until the task starts. No decision
+/// changes the policy; `record` does that afterwards. `--retry-by broker` counts attempts by the delivery count, so there
+/// these rules replace only a task that `--no-ack` has acked, or that brings the count of another queue.
 package struct RedeliveryPolicy {
-  enum Action: Equatable {
-    /// The delivery stays in the worker, and nothing is sent.
-    case stay
+  /// What becomes of a task whose turn has come.
+  enum StartAction: Equatable {
     case start
-    /// The task and those behind it wait until this time, which may have passed, or until the facts change.
-    case holdBack(until: Instant)
-    case nack
-    /// The task is replaced; if the copy fails, the original is run, or is nacked if it must leave the worker.
+    /// The task is replaced; if the copy fails, the original starts.
     case replace(recordedStarts: Int)
+    /// The task is replaced; if the copy fails, the broker continues another queue's count, which uses up these attempts.
+    case replaceForeignCount(recordedStarts: Int, usedAttempts: Int)
     /// The task is replaced; if the broker refuses the copy, the task is parked for this number of crashes.
     case replaceOrPark(recordedStarts: Int, countedCrashes: Int)
     case park(countedCrashes: Int)
+  }
+
+  /// Whether a task that may start waits, and those behind it, until a time that may have passed, or until the facts change.
+  enum HoldBackAction: Equatable {
+    case start
+    case holdBack(until: Instant)
+    case awaitFirstCopies(until: Instant)
+
+    var startTime: Instant {
+      switch self {
+      case .start: .past
+      case .holdBack(let time), .awaitFirstCopies(let time): time
+      }
+    }
+  }
+
+  /// What becomes of a delivery that cannot start now.
+  enum StayAction: Equatable {
+    /// The delivery stays in the worker, and nothing is sent.
+    case stay
+    /// The worker does at once what it would otherwise do in the task's turn.
+    case actNow(StartAction)
+  }
+
+  /// How a task returns to its queue without a result.
+  enum ReleaseAction: Equatable {
+    case nack
+    /// The task is replaced; if the copy fails, the original is nacked.
+    case replace(recordedStarts: Int)
+  }
+
+  /// How a failed task returns to its queue without a delay.
+  enum RequeueAction: Equatable {
+    case requeueOriginal
+    /// A copy is published; if that fails, the task either waits like a retry, or its original is requeued.
+    case copy(retriesIfRefused: Bool, retriesIfLate: Bool)
   }
 
   /// The state of this worker's replacements, which are complete when the broker has read the acks of their originals.
@@ -112,38 +147,8 @@ package struct RedeliveryPolicy {
 
   // MARK: Rules 1 to 4
 
-  /// Decides whether the next task is parked, is replaced, or starts once `decideHoldBack` lets it.
-  ///
-  /// `mayHaveCrashed` asks the queue's `CrashMarker` whether a worker has recently crashed on this machine. Only after
-  /// such a call can the next worker notice a crash of this one.
-  mutating func decideStart(
-    of history: DeliveryHistory, runningCount: Int, at now: Instant, mayHaveCrashed: () -> Bool
-  ) -> Action {
-    forgetOldBlames(at: now)
-    // From RabbitMQ 4.3 on, a delivery count has only rejects and lost consumers.
-    let mayCountBeFromCrashes: Bool =
-      !retriesByBroker && history.hasSuspiciousCount && (history.countsOnlyFailures || mayHaveCrashed())
-    if history.wasSuspectBefore, history.recordedStarts > 0 || mayCountBeFromCrashes {
-      alertEnd = now + Self.crashRelevanceDuration
-    }
-    if history.isPoison { return .park(countedCrashes: history.recordedStarts) }
-    guard !retriesByBroker,
-      isSuspect(history, runningCount: runningCount, at: now, mayHaveCrashed: mayHaveCrashed)
-    else { return .start }
-
-    if firstCopies == .notSent { firstCopies = .sent(deadline: now + waitForFirstCopies) }
-    guard isBlamed(history, runningCount: runningCount) else {
-      return .replace(recordedStarts: history.recordedStarts)
-    }
-    recentBlames.append(Blame(time: now, suspect: history))
-    let starts: Int = history.recordedStarts + 1
-    guard mayCountBeFromCrashes, history.countedCrashes >= Self.maxRecordedStarts else {
-      return .replace(recordedStarts: starts)
-    }
-    return .replaceOrPark(recordedStarts: starts, countedCrashes: history.countedCrashes)
-  }
-
-  private mutating func forgetOldBlames(at now: Instant) {
+  /// Forgets the blames of earlier crashes.
+  mutating func beginTurn(at now: Instant) {
     if case .awaited(let deadline) = firstCopies {
       // No task has had its turn during the wait, so the tasks behind the wait still belong to the same crash.
       for index in recentBlames.indices { recentBlames[index].time = now }
@@ -152,17 +157,62 @@ package struct RedeliveryPolicy {
     recentBlames.removeAll { $0.time + Self.sameCrashWindow <= now }
   }
 
-  /// Returns whether a task must be replaced before it runs.
+  /// Returns whether `decideStart` must know if a worker has recently crashed on this machine.
   ///
-  /// A classic queue only says that a task is redelivered, even after `workq peek`. Without a recorded start, such a task
-  /// is a suspect if a worker has crashed on this machine, and the task is among the first that this worker could run.
-  private func isSuspect(
-    _ history: DeliveryHistory, runningCount: Int, at now: Instant, mayHaveCrashed: () -> Bool
-  ) -> Bool {
-    guard history.isUncountedRedelivery else { return history.hasSuspiciousCount || history.wasSuspectBefore }
+  /// Only if this worker has asked its `CrashMarker` that question can the next worker notice a crash of this one.
+  func needsCrashCheck(for history: DeliveryHistory, runningCount: Int, at now: Instant) -> Bool {
+    guard !retriesByBroker else { return false }
+    guard history.isUncountedRedelivery else {
+      return history.hasSuspiciousCount && !history.countsOnlyFailures
+    }
     // The run that has just begun may be about to crash the worker, so no replacement should begin now (rule 6).
     if let riskyRun, now < riskyRun.startTime + Self.earlyCrashWindow { return false }
-    return runningCount + recentBlames.count < jobs * tasksPerJob && mayHaveCrashed()
+    return runningCount + recentBlames.count < jobs * tasksPerJob
+  }
+
+  /// Decides whether the next task is parked, is replaced, or starts once `decideHoldBack` lets it.
+  ///
+  /// `mayHaveCrashed` is the result of the check of `needsCrashCheck`, and false without one. A classic queue only says that
+  /// a task is redelivered, even after `workq peek`. Without a recorded start, such a task is a suspect only after a crash.
+  func decideStart(of history: DeliveryHistory, runningCount: Int, mayHaveCrashed: Bool) -> StartAction {
+    if history.isPoison { return .park(countedCrashes: history.recordedStarts) }
+    guard !retriesByBroker else {
+      guard history.mayHaveForeignCounts else { return .start }
+      // Without the copy, one reject could exceed the delivery limit.
+      return .replaceForeignCount(recordedStarts: history.recordedStarts, usedAttempts: history.deliveryCount)
+    }
+    let isSuspect: Bool =
+      history.isUncountedRedelivery ? mayHaveCrashed : history.hasSuspiciousCount || history.wasSuspectBefore
+    guard isSuspect else { return .start }
+    guard isBlamed(history, runningCount: runningCount) else {
+      return .replace(recordedStarts: history.recordedStarts)
+    }
+    let starts: Int = history.recordedStarts + 1
+    guard mayCountBeFromCrashes(history, mayHaveCrashed: mayHaveCrashed),
+      history.countedCrashes >= Self.maxRecordedStarts
+    else { return .replace(recordedStarts: starts) }
+    return .replaceOrPark(recordedStarts: starts, countedCrashes: history.countedCrashes)
+  }
+
+  /// Remembers the alert, the first copy and the blame that follow from a result of `decideStart`.
+  mutating func record(
+    _ action: StartAction, for history: DeliveryHistory, mayHaveCrashed: Bool, at now: Instant
+  ) {
+    let hasCrashedBefore: Bool =
+      history.recordedStarts > 0 || mayCountBeFromCrashes(history, mayHaveCrashed: mayHaveCrashed)
+    if history.wasSuspectBefore, hasCrashedBefore { alertEnd = now + Self.crashRelevanceDuration }
+    switch action {
+    case .start, .replaceForeignCount, .park:
+      break
+    case .replace(let starts), .replaceOrPark(let starts, _):
+      if firstCopies == .notSent { firstCopies = .sent(deadline: now + waitForFirstCopies) }
+      if starts > history.recordedStarts { recentBlames.append(Blame(time: now, suspect: history)) }
+    }
+  }
+
+  /// From RabbitMQ 4.3 on, a delivery count has only rejects and lost consumers.
+  private func mayCountBeFromCrashes(_ history: DeliveryHistory, mayHaveCrashed: Bool) -> Bool {
+    !retriesByBroker && history.hasSuspiciousCount && (history.countsOnlyFailures || mayHaveCrashed)
   }
 
   /// Returns whether a suspect can have caused a crash, whose running tasks are redelivered ahead of its prefetched ones.
@@ -184,7 +234,7 @@ package struct RedeliveryPolicy {
   // MARK: Rules 5 and 6
 
   /// Decides whether the next task is held back, if it is not replaced.
-  mutating func decideHoldBack(of history: DeliveryHistory, copies: Copies, at now: Instant) -> Action {
+  func decideHoldBack(of history: DeliveryHistory, copies: Copies, at now: Instant) -> HoldBackAction {
     if history.recordedStarts > 0 || now < isolationEnd(of: history) {
       guard copies == .complete else { return .holdBack(until: .never) }
       guard let isolatedRun else { return .start }
@@ -195,13 +245,16 @@ package struct RedeliveryPolicy {
     // Any other redelivered task waits only for the worker's first copies, and briefly. It may be a poison message that is
     // no suspect yet, and would then undo the replacements ahead of it in each new worker.
     guard history.isRedelivered, copies == .underway else { return .start }
-    switch firstCopies {
-    case .notSent:
-      return .start
-    case .sent(let deadline), .awaited(let deadline):
-      firstCopies = now < deadline ? .awaited(deadline: deadline) : .sent(deadline: deadline)
-      return .holdBack(until: deadline)
+    return switch firstCopies {
+    case .notSent: .start
+    case .sent(let deadline), .awaited(let deadline): .awaitFirstCopies(until: deadline)
     }
+  }
+
+  /// Remembers whether a result of `decideHoldBack` makes the next task wait for the first copies.
+  mutating func record(_ action: HoldBackAction, at now: Instant) {
+    guard case .awaitFirstCopies(let deadline) = action else { return }
+    firstCopies = now < deadline ? .awaited(deadline: deadline) : .sent(deadline: deadline)
   }
 
   /// Returns until when a task is isolated, which means that it waits for the latest isolated run: for `isolationDuration`
@@ -230,15 +283,15 @@ package struct RedeliveryPolicy {
   // MARK: Rules 7 and 8
 
   /// Decides about a task that cannot start now, or whose earlier delivery `isRunning` in this worker.
-  func decideStay(of history: DeliveryHistory, isRunning: Bool = false) -> Action {
+  func decideStay(of history: DeliveryHistory, isRunning: Bool = false) -> StayAction {
     guard history.isNearDeliveryLimit, !retriesByBroker else { return .stay }
     // The copy of a running task has a recorded start, so that a crash of this worker still counts.
     let starts: Int = isRunning ? max(1, history.recordedStarts) : history.recordedStarts
-    return Self.decideReplacement(of: history, recording: starts)
+    return .actNow(Self.decideReplacement(of: history, recording: starts))
   }
 
   /// Decides about a task that needs a copy at once; a poison message is parked instead (rule 1).
-  static func decideReplacement(of history: DeliveryHistory, recording starts: Int) -> Action {
+  static func decideReplacement(of history: DeliveryHistory, recording starts: Int) -> StartAction {
     history.isPoison ? .park(countedCrashes: history.recordedStarts) : .replace(recordedStarts: starts)
   }
 
@@ -250,10 +303,19 @@ package struct RedeliveryPolicy {
   static func decideRelease(
     of history: DeliveryHistory, on version: BrokerVersion?, isKept: Bool, isAcked: Bool,
     retriesByBroker: Bool
-  ) -> Action {
+  ) -> ReleaseAction {
     let isNackRisky: Bool = history.mustNotBeRequeued || (!isKept && history.hasCountedRequeue(on: version))
     guard isAcked || (isNackRisky && !retriesByBroker) else { return .nack }
     return .replace(recordedStarts: history.recordedStarts)
+  }
+
+  /// Decides how a failed task is requeued; its original cannot carry a count of attempts, and nears a delivery limit.
+  static func decideRequeue(of history: DeliveryHistory, countsAttempts: Bool) -> RequeueAction {
+    guard countsAttempts || history.mustNotBeRequeued else { return .requeueOriginal }
+    // If the copy keeps failing, the original would be requeued for ever, or be dropped by its queue.
+    return .copy(
+      retriesIfRefused: history.isNearDeliveryLimit || history.isRedelivered,
+      retriesIfLate: history.isNearDeliveryLimit)
   }
 }
 
@@ -263,7 +325,7 @@ extension DeliveryHistory {
   /// Whether the task runs isolated at any time, and shares no batch.
   var isAlwaysIsolated: Bool { recordedStarts > 1 }
   /// Whether the lowest safe delivery limit allows only one more requeue.
-  var isNearDeliveryLimit: Bool { deliveryCount + 1 >= RedeliveryPolicy.lowestSafeDeliveryLimit }
+  fileprivate var isNearDeliveryLimit: Bool { deliveryCount + 1 >= RedeliveryPolicy.lowestSafeDeliveryLimit }
   /// Whether another requeue would bring the task too close to a delivery limit, or would look like a crash.
   var mustNotBeRequeued: Bool { isNearDeliveryLimit || recordedStarts > 0 }
 

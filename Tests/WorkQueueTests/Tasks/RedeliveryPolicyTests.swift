@@ -6,7 +6,7 @@ import Testing
 @testable import WorkQueue
 
 @Suite(.units) struct RedeliveryPolicyTests {
-  typealias Action = RedeliveryPolicy.Action
+  typealias Action = RedeliveryPolicy.StartAction
 
   private let start = Instant.now
 
@@ -49,7 +49,7 @@ import Testing
   private func next(
     _ history: DeliveryHistory, in policy: inout RedeliveryPolicy, running: Int = 0, at seconds: Double = 0
   ) -> Action {
-    policy.decideStart(of: history, runningCount: running, at: time(seconds)) { true }
+    policy.takeTurn(of: history, runningCount: running, at: time(seconds)) { true }
   }
 
   // MARK: Rules 1 to 4
@@ -77,7 +77,7 @@ import Testing
   ) {
     var policy = makePolicy()
     var hasLooked = false
-    let action = policy.decideStart(of: history, runningCount: 0, at: start) {
+    let action = policy.takeTurn(of: history, runningCount: 0, at: start) {
       hasLooked = true
       return false
     }
@@ -94,7 +94,7 @@ import Testing
     history: DeliveryHistory, action: Action
   ) {
     var policy = makePolicy()
-    #expect(policy.decideStart(of: history, runningCount: 0, at: start) { false } == action)
+    #expect(policy.takeTurn(of: history, runningCount: 0, at: start) { false } == action)
   }
 
   @Test(
@@ -170,7 +170,7 @@ import Testing
   func `isolates the suspects of a full queue only after a crash`(hasCrashed: Bool) {
     var policy = makePolicy(jobs: 2)
     let history = Self.quorum(count: 4)
-    _ = policy.decideStart(of: history, runningCount: 0, at: start) { hasCrashed }
+    _ = policy.takeTurn(of: history, runningCount: 0, at: start) { hasCrashed }
     policy.didStart(taskNumber: 1, with: history, at: start)
     let action = policy.decideHoldBack(of: history, copies: .complete, at: start)
     #expect(action == (hasCrashed ? .holdBack(until: .never) : .start))
@@ -194,7 +194,8 @@ import Testing
   ) {
     var policy = makePolicy()
     _ = next(Self.classic(), in: &policy)
-    let action = wait.map { Action.holdBack(until: $0.isFinite ? time($0) : .never) } ?? .start
+    let action: RedeliveryPolicy.HoldBackAction =
+      wait.map { $0.isFinite ? .awaitFirstCopies(until: time($0)) : .holdBack(until: .never) } ?? .start
     #expect(policy.decideHoldBack(of: history, copies: copies, at: start) == action)
   }
 
@@ -202,13 +203,13 @@ import Testing
     var policy = makePolicy(maxTime: .seconds(1))
     _ = next(Self.classic(), in: &policy)
     let action = policy.decideHoldBack(of: Self.classic(), copies: .underway, at: start)
-    #expect(action == .holdBack(until: time(0.5)))
+    #expect(action == .awaitFirstCopies(until: time(0.5)))
   }
 
   @Test func `a task does not become a suspect by waiting for the first copies`() {
     var policy = makePolicy()
     _ = next(Self.classic(), in: &policy)
-    _ = policy.decideHoldBack(of: Self.classic(), copies: .underway, at: start)
+    policy.record(policy.decideHoldBack(of: Self.classic(), copies: .underway, at: start), at: start)
     let actions = [1.5, 2.5].map { next(Self.classic(), in: &policy, at: $0) }
     #expect(actions == [.start, Self.copy(1)])
   }
@@ -220,15 +221,19 @@ import Testing
   @Test(
     arguments: [
       (fresh(), .prefetched, "4.0", .nack), (classic(), .prefetched, "4.0", .nack),
-      (fresh(starts: 2), .prefetched, "4.3", copy(2)), (classic(starts: 1), .kept, "3.10", copy(1)),
-      (quorum(count: 1, starts: 3), .prefetched, "4.3", copy(3)),
-      (quorum(count: 1), .prefetched, "4.2", copy(0)), (quorum(count: 3), .kept, "4.2", .nack),
-      (quorum(count: 3), .prefetched, "4.3", .nack), (quorum(count: 4), .prefetched, "4.3", copy(0)),
-      (quorum(count: 4), .kept, "4.2", copy(0)), (quorum(count: 3), .prefetched, "unknown", .nack),
-      (fresh(), .acked, "4.3", copy(0)),
-    ] as [(DeliveryHistory, Holding, String, Action)])
+      (fresh(starts: 2), .prefetched, "4.3", .replace(recordedStarts: 2)),
+      (classic(starts: 1), .kept, "3.10", .replace(recordedStarts: 1)),
+      (quorum(count: 1, starts: 3), .prefetched, "4.3", .replace(recordedStarts: 3)),
+      (quorum(count: 1), .prefetched, "4.2", .replace(recordedStarts: 0)),
+      (quorum(count: 3), .kept, "4.2", .nack),
+      (quorum(count: 3), .prefetched, "4.3", .nack),
+      (quorum(count: 4), .prefetched, "4.3", .replace(recordedStarts: 0)),
+      (quorum(count: 4), .kept, "4.2", .replace(recordedStarts: 0)),
+      (quorum(count: 3), .prefetched, "unknown", .nack),
+      (fresh(), .acked, "4.3", .replace(recordedStarts: 0)),
+    ] as [(DeliveryHistory, Holding, String, RedeliveryPolicy.ReleaseAction)])
   func `releases a task by a nack, or by a copy with the same starts`(
-    history: DeliveryHistory, holding: Holding, version: String, action: Action
+    history: DeliveryHistory, holding: Holding, version: String, action: RedeliveryPolicy.ReleaseAction
   ) {
     let decided = RedeliveryPolicy.decideRelease(
       of: history, on: BrokerVersion(serverVersion: "RabbitMQ \(version)"), isKept: holding == .kept,
@@ -239,14 +244,27 @@ import Testing
   @Test(
     arguments: [
       (quorum(count: 3), false, .stay), (quorum(count: 3), true, .stay),
-      (quorum(count: 4), false, copy(0)),
-      (quorum(count: 4), true, copy(1)), (quorum(count: 4, starts: 3), true, copy(3)),
-      (quorum(count: 4, starts: 5), false, .park(countedCrashes: 5)),
-    ] as [(DeliveryHistory, Bool, Action)])
+      (quorum(count: 4), false, .actNow(copy(0))),
+      (quorum(count: 4), true, .actNow(copy(1))), (quorum(count: 4, starts: 3), true, .actNow(copy(3))),
+      (quorum(count: 4, starts: 5), false, .actNow(.park(countedCrashes: 5))),
+    ] as [(DeliveryHistory, Bool, RedeliveryPolicy.StayAction)])
   func `replaces a task that stays in the worker near the delivery limit`(
-    history: DeliveryHistory, isRunning: Bool, action: Action
+    history: DeliveryHistory, isRunning: Bool, action: RedeliveryPolicy.StayAction
   ) {
     #expect(makePolicy().decideStay(of: history, isRunning: isRunning) == action)
+  }
+
+  @Test(
+    arguments: [
+      (fresh(), false, .requeueOriginal), (quorum(count: 3), false, .requeueOriginal),
+      (fresh(), true, .copy(retriesIfRefused: false, retriesIfLate: false)),
+      (classic(starts: 1), false, .copy(retriesIfRefused: true, retriesIfLate: false)),
+      (quorum(count: 4), false, .copy(retriesIfRefused: true, retriesIfLate: true)),
+    ] as [(DeliveryHistory, Bool, RedeliveryPolicy.RequeueAction)])
+  func `requeues a failed task as it is only if nothing must be counted`(
+    history: DeliveryHistory, countsAttempts: Bool, action: RedeliveryPolicy.RequeueAction
+  ) {
+    #expect(RedeliveryPolicy.decideRequeue(of: history, countsAttempts: countsAttempts) == action)
   }
 
   @Test func `with --retry-by broker, replaces only a task that was acked`() {
@@ -255,9 +273,22 @@ import Testing
     let releases = [false, true].map {
       RedeliveryPolicy.decideRelease(of: history, on: nil, isKept: false, isAcked: $0, retriesByBroker: true)
     }
-    #expect(releases == [.nack, Self.copy(2)])
+    #expect(releases == [.nack, .replace(recordedStarts: 2)])
     #expect(policy.decideStay(of: history) == .stay)
     #expect(next(history, in: &policy) == .start)
     #expect(next(Self.quorum(count: 1, starts: 5), in: &policy) == .park(countedCrashes: 5))
+  }
+}
+
+extension RedeliveryPolicy {
+  /// Makes the calls of the scheduler for a task whose turn has come.
+  mutating func takeTurn(
+    of history: DeliveryHistory, runningCount: Int, at now: Instant, checkForCrash: () -> Bool
+  ) -> StartAction {
+    beginTurn(at: now)
+    let mayHaveCrashed = needsCrashCheck(for: history, runningCount: runningCount, at: now) && checkForCrash()
+    let action = decideStart(of: history, runningCount: runningCount, mayHaveCrashed: mayHaveCrashed)
+    record(action, for: history, mayHaveCrashed: mayHaveCrashed, at: now)
+    return action
   }
 }

@@ -51,7 +51,8 @@ package struct CommandPreview {
       if listing.taskCount >= minTaskCount, batch.isEmpty { break }
       listing.taskCount += 1
       // The worker replaces a task with another queue's counts by a copy without them.
-      let attempt: Int = delivery.mayHaveForeignCounts ? delivery.attempt : policy.attempt(of: delivery)
+      let attempt: Int =
+        delivery.history.mayHaveForeignCounts ? delivery.attempt : policy.attempt(of: delivery)
       let task = WaitingTask(
         delivery: delivery, queueName: queue, number: listing.taskCount, attempt: attempt)
       if let reason = reasonToPark(task) {

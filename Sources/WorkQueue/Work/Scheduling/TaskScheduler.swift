@@ -117,9 +117,10 @@ final class TaskScheduler {
       return .newTask
     }
     // A copy has the same digest and the same recorded starts, so it is kept in its turn.
-    let action = policy.decideStay(of: task.history)
-    if action != .stay { task.mayRunElsewhere = true }
-    settler.carryOut(action, for: task)
+    if case .actNow(let action) = policy.decideStay(of: task.history) {
+      task.mayRunElsewhere = true
+      settler.follow(settler.planner.planRun(of: task, after: action), for: task)
+    }
     return .redeliveryOfOtherTask
   }
 
@@ -149,8 +150,8 @@ final class TaskScheduler {
     var mustWait: Bool {
       tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.isOutputStalled == true
     }
-    let action = policy.decideStay(of: task.history)
-    if action != .stay, mustWait { settler.carryOut(action, for: task) }
+    guard case .actNow(let action) = policy.decideStay(of: task.history), mustWait else { return }
+    settler.follow(settler.planner.planRun(of: task, after: action), for: task)
   }
 
   /// Parks a task whose parking was postponed; it needs no job, and counts neither for `--count` nor for `--rate`.
@@ -166,14 +167,13 @@ final class TaskScheduler {
   ///
   /// The task does not start again. It adopts the new delivery tag, so that its one run settles the redelivery.
   private func reattach(_ redelivery: Delivery, to orphan: HeldTask) {
-    let action = policy.decideStay(of: redelivery.history, isRunning: true)
-    guard orphan.state == .running, action != .stay else {
-      return settler.reattach(orphan, redelivery: redelivery)
-    }
+    guard orphan.state == .running,
+      case .actNow(let action) = policy.decideStay(of: redelivery.history, isRunning: true)
+    else { return settler.reattach(orphan, redelivery: redelivery) }
     // The redelivery becomes a task of its own, only to be replaced. The orphan keeps running, and adopts the copy.
     let task = HeldTask(redelivery, from: orphan.queue, at: environment.timer.currentTime())
     tasks.add(task)
-    settler.carryOut(action, for: task)
+    settler.follow(settler.planner.planRun(of: task, after: action), for: task)
   }
 
   /// Requeues the tasks of a queue that its gate does not let wait in the worker.
@@ -246,7 +246,8 @@ final class TaskScheduler {
       }
       let copies = hasPendingBarrier ? .underway : settler.unconfirmedCopies
       let action = policy.decideHoldBack(of: task.history, copies: copies, at: environment.timer.turnTime)
-      if case .holdBack(let time) = action, !environment.timer.isDueOrSchedule(time) { break }
+      policy.record(action, at: environment.timer.turnTime)
+      guard environment.timer.isDueOrSchedule(action.startTime) else { break }
       run(task, plan: plan)
     }
     runner.dispatch()
@@ -255,10 +256,16 @@ final class TaskScheduler {
   }
 
   private func makePlan(for task: HeldTask) -> Plan {
+    let now: Instant = environment.timer.currentTime()
+    policy.beginTurn(at: now)
+    var mayHaveCrashed: Bool = false
+    if policy.needsCrashCheck(for: task.history, runningCount: tasks.runningCount, at: now) {
+      mayHaveCrashed = task.queue.crashMarker.placeAndCheckForCrash()
+    }
     let action = policy.decideStart(
-      of: task.history, runningCount: tasks.runningCount, at: environment.timer.currentTime(),
-      mayHaveCrashed: { task.queue.crashMarker.placeAndCheckForCrash() })
-    return settler.planRun(of: task, after: action)
+      of: task.history, runningCount: tasks.runningCount, mayHaveCrashed: mayHaveCrashed)
+    policy.record(action, for: task.history, mayHaveCrashed: mayHaveCrashed, at: now)
+    return settler.planner.planRun(of: task, after: action)
   }
 
   /// Begins an attempt, and gives the task to the runner unless the plan ends it without a run.

@@ -40,26 +40,26 @@ struct Planner {
   // MARK: Before a run
 
   /// Returns the plan for a task that `RedeliveryPolicy` has decided to start, to replace or to park.
-  func planRun(of task: HeldTask, after action: RedeliveryPolicy.Action) -> Plan {
-    if case .park(let countedCrashes) = action {
-      return .endWithoutRun(.workersDied(startCount: countedCrashes))
-    }
-    if policy.retriesByBroker, task.delivery.mayHaveForeignCounts {
-      // Without the copy, the broker continues the other queue's count, and one reject could exceed the delivery limit.
-      let runAsItIs: Plan = planAttempt(task.delivery.attempt + task.history.deliveryCount)
-      return Self.replace(
-        recording: task.history.recordedStarts, countingAs: .uncounted, otherwise: runAsItIs)
-    }
+  func planRun(of task: HeldTask, after action: RedeliveryPolicy.StartAction) -> Plan {
     let run: Plan = planAttempt(policy.attempt(of: task.delivery))
-    if case .replace(let starts) = action {
+    switch action {
+    case .start:
+      return checkingCaller(of: task, before: run)
+    case .replace(let starts):
       return Self.replace(recording: starts, countingAs: .uncounted, otherwise: run)
-    }
-    if case .replaceOrPark(let starts, let countedCrashes) = action {
+    case .replaceForeignCount(let starts, let usedAttempts):
+      let runAsItIs: Plan = planAttempt(task.delivery.attempt + usedAttempts)
+      return Self.replace(recording: starts, countingAs: .uncounted, otherwise: runAsItIs)
+    case .replaceOrPark(let starts, let countedCrashes):
       return .publish(
         .replacement(recordedStarts: starts), then: .settle(.ack, as: .uncounted),
         refused: .endWithoutRun(.workersDied(startCount: countedCrashes)), late: run)
+    case .park(let countedCrashes):
+      return .endWithoutRun(.workersDied(startCount: countedCrashes))
     }
+  }
 
+  private func checkingCaller(of task: HeldTask, before run: Plan) -> Plan {
     let isRetriedCall =
       outputRouting.servesCallers && task.delivery.attempt > 1 && task.delivery.callTimeout != nil
     guard isRetriedCall else { return run }
@@ -147,18 +147,16 @@ struct Planner {
     // With `--retry-by broker`, only a failed probe is requeued, and a reject would make the queue count that as an
     // attempt.
     let requeueOriginal = Plan.settle(policy.retriesByBroker ? .nackRequeue : .rejectRequeue, as: .requeued)
-    // A requeued original cannot carry a count of attempts, and gets closer to a quorum queue's delivery limit.
-    let needsCopy = policy.maxAttempts > 0 || task.history.mustNotBeRequeued
-    guard needsCopy else { return requeueOriginal }
-    // If the copy keeps failing, the original would be requeued for ever or dropped by its queue, so it waits like a
-    // retry.
-    let retry = Self.republish(
-      to: .retryQueue(delay: policy.delay(afterAttempt: task.attempt)), countingAs: .retried)
-    let isNearLimit = task.history.isNearDeliveryLimit
-    return .publish(
-      .workQueue, then: .settle(.ack, as: .requeued),
-      refused: isNearLimit || task.history.isRedelivered ? retry : requeueOriginal,
-      late: isNearLimit ? retry : requeueOriginal)
+    switch RedeliveryPolicy.decideRequeue(of: task.history, countsAttempts: policy.maxAttempts > 0) {
+    case .requeueOriginal:
+      return requeueOriginal
+    case .copy(let retriesIfRefused, let retriesIfLate):
+      let retry = Self.republish(
+        to: .retryQueue(delay: policy.delay(afterAttempt: task.attempt)), countingAs: .retried)
+      return .publish(
+        .workQueue, then: .settle(.ack, as: .requeued), refused: retriesIfRefused ? retry : requeueOriginal,
+        late: retriesIfLate ? retry : requeueOriginal)
+    }
   }
 
   // MARK: Building blocks

@@ -101,20 +101,6 @@ final class Settler {
 
   // MARK: Following plans
 
-  func planRun(of task: HeldTask, after action: RedeliveryPolicy.Action) -> Plan {
-    planner.planRun(of: task, after: action)
-  }
-
-  /// Does what `RedeliveryPolicy` has decided about a task that has just arrived.
-  func carryOut(_ action: RedeliveryPolicy.Action, for task: HeldTask) {
-    switch action {
-    case .stay: break
-    case .replace, .park: follow(planRun(of: task, after: action), for: task)
-    case .start, .holdBack, .nack, .replaceOrPark:
-      assertionFailure("\(action) is not decided at a task's arrival")
-    }
-  }
-
   /// Records that an attempt begins, so that the task no longer counts as a scheduled retry.
   func recordAttempt(of task: HeldTask) {
     retryCalendar.remove(task.message, of: task.queue.name)

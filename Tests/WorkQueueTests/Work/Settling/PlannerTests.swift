@@ -220,7 +220,7 @@ import Testing
       }
       let task = deliver(message, returns > 0)
       defer { task.result = nil }
-      let action = redeliveries.decideStart(of: task.history, runningCount: 0, at: .now) { true }
+      let action = redeliveries.takeTurn(of: task.history, runningCount: 0, at: .now) { true }
       var plan = planner.planRun(of: task, after: action)
       while true {
         plans.append(plan)
