@@ -36,6 +36,14 @@ struct TagWindow<Element> {
     count += 1
   }
 
+  /// Puts an element in the place of the one with this tag.
+  mutating func replace(_ tag: UInt64, with element: Element) {
+    guard let index = index(of: tag), entries[index].element != nil else {
+      preconditionFailure("no element has the tag")
+    }
+    entries[index].element = element
+  }
+
   /// Removes and returns the element with a tag, if there is such an element.
   mutating func remove(_ tag: UInt64) -> Element? {
     guard let index = index(of: tag) else { return nil }

@@ -26,6 +26,7 @@ internal import SystemSupport
 ///    crash the worker waits until the worker's replacements are complete; see `decideHoldBack`.
 /// 7. **The delivery limit.** From a delivery count of four on, a task that waits or runs in the worker is replaced at once,
 ///    so that a limit of `lowestSafeDeliveryLimit` does not drop the task when more connections are lost.
+///    If the copy for a running task fails, the delivery belongs to that run again.
 /// 8. **Releases.** A task that returns without a result, as in a shutdown, is replaced instead of nacked if a nack would
 ///    look like a crash, or bring the task closer to a delivery limit. The copy has the same recorded starts.
 ///

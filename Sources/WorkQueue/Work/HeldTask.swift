@@ -129,13 +129,15 @@ package final class HeldTask {
   }
 
   /// Replaces the orphaned delivery by its redelivery, whose tag can be acked.
-  func reattach(_ redelivery: Delivery, at now: Instant) {
+  func adopt(_ redelivery: HeldTask) {
     changeAckState(to: .unacked)
-    delivery = redelivery
+    delivery = redelivery.delivery
     history = redelivery.history
-    deliveryTime = now
-    subscriptionNumber = queue.subscriptionNumber
-    countsAgainstPrefetch = true
+    deliveryTime = redelivery.deliveryTime
+    subscriptionNumber = redelivery.subscriptionNumber
+    sequenceNumber = redelivery.sequenceNumber
+    countsAgainstPrefetch = redelivery.countsAgainstPrefetch
+    wasReplacementRefused = redelivery.wasReplacementRefused
   }
 }
 

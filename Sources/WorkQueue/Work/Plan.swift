@@ -9,6 +9,8 @@ enum Plan: Equatable {
   case start
   /// Begin an attempt that ends at once with this result, without running the command.
   case endWithoutRun(RunResult)
+  /// Give a redelivery back to the run that it belongs to, in this worker or in another, if that run is still known.
+  indirect case rejoinRun(otherwise: Plan)
   /// Ack, nack or reject the delivery, count the task, and forget it.
   case settle(Delivery.Disposition, as: TaskCounts.Counter)
   /// Keep the task unacked until the worker stops or the broker would take it away, and then requeue it.

@@ -110,7 +110,9 @@ final class TaskTable {
 
   /// Adds the task of a new delivery, as a prefetched task.
   func add(_ task: HeldTask) {
-    insert(task)
+    receivedCount += 1
+    task.sequenceNumber = receivedCount
+    tasks.append(task, tag: UInt64(receivedCount))
     move(task, to: .prefetched)
   }
 
@@ -241,20 +243,21 @@ final class TaskTable {
     return onlyRunningTask
   }
 
-  /// Attaches a redelivery to an orphaned task, which can then be acked again.
-  func reattach(_ task: HeldTask, redelivery: Delivery) {
+  /// Lets an orphaned task take the place of its redelivery, so that the task can be acked again.
+  ///
+  /// The table must stay in the order of the delivery tags, because one `basic.ack` covers all tags below `oldestUnacked`.
+  func reattach(_ task: HeldTask, to redelivery: HeldTask) {
+    assert(
+      redelivery.state == .prefetched && redelivery.ackState == .unacked, "only an unused delivery is adopted"
+    )
     remove(task)
-    update(task) { task.reattach(redelivery, at: timer.currentTime()) }
-    insert(task)
+    move(redelivery, to: .settled)
+    redelivery.currentPublish = nil
+    update(task) { task.adopt(redelivery) }
+    tasks.replace(UInt64(task.sequenceNumber), with: task)
   }
 
   // MARK: Bookkeeping
-
-  private func insert(_ task: HeldTask) {
-    receivedCount += 1
-    task.sequenceNumber = receivedCount
-    tasks.append(task, tag: UInt64(receivedCount))
-  }
 
   private func remove(_ task: HeldTask) {
     let removed = tasks.remove(UInt64(task.sequenceNumber))

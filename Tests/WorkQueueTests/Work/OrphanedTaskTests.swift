@@ -29,6 +29,24 @@ import Testing
     return task
   }
 
+  private func receive(_ delivery: Delivery) -> HeldTask {
+    let task = HeldTask(delivery, from: queue, at: .now)
+    tasks.add(task)
+    return task
+  }
+
+  /// Otherwise the ack of a later task would cover the running one.
+  @Test func `a run that adopts an earlier redelivery is still the oldest unacked task`() {
+    let task = run(delivery(1))
+    tasks.orphanTasks(of: queue)
+    let redelivery = receive(delivery(1))
+    let later = receive(delivery(2, body: "later"))
+    tasks.reattach(task, to: redelivery)
+    #expect(tasks.oldestUnacked(of: queue) === task)
+    #expect(tasks.nextToStart() === later)
+    #expect(queue.pendingAcks.isEmpty)
+  }
+
   @Test func `one run settles one delivery, and goes on as if nothing had happened`() throws {
     let task = run(delivery(1))
     tasks.orphanTasks(of: queue)
@@ -36,7 +54,7 @@ import Testing
     let found = try #require(tasks.orphanedTask(redeliveredAs: redelivery, from: queue))
     #expect(found === task)
     #expect(task.isOrphaned)
-    tasks.reattach(task, redelivery: redelivery)
+    tasks.reattach(task, to: receive(redelivery))
     #expect(!task.isOrphaned)
     #expect(tasks.runningCount == 1)
     #expect(tasks.orphanedTask(redeliveredAs: redelivery, from: queue) == nil, "an equal task runs, too")
@@ -85,7 +103,7 @@ import Testing
     for (index, orphan) in orphans.enumerated() {
       let redelivery = delivery(2, id: nil, body: "\(index)")
       try #require(tasks.orphanedTask(redeliveredAs: redelivery, from: queue) === orphan)
-      tasks.reattach(orphan, redelivery: redelivery)
+      tasks.reattach(orphan, to: receive(redelivery))
     }
     #expect(queue.orphanCount == 0)
   }

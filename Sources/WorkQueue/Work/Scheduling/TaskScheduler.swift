@@ -95,15 +95,16 @@ final class TaskScheduler {
   /// Takes a delivery; a task for which the worker has no room is released at once.
   func receive(_ rawDelivery: Delivery, from queue: TaskQueue) -> Arrival {
     let delivery = rawDelivery.resettingAttemptsIfParked
-    if let orphan = tasks.orphanedTask(redeliveredAs: delivery, from: queue) {
-      reattach(delivery, to: orphan)
-      return .redeliveryOfOwnTask
-    }
-    let hadRetainedResult = settler.settleFromRetainedResult(delivery, from: queue)
+    let orphan: HeldTask? = tasks.orphanedTask(redeliveredAs: delivery, from: queue)
+    let hadRetainedResult = orphan == nil && settler.settleFromRetainedResult(delivery, from: queue)
     if hadRetainedResult { return .redeliveryOfOwnTask }
 
     let task = HeldTask(delivery, from: queue, at: environment.timer.currentTime())
     tasks.add(task)
+    if let orphan {
+      reattach(task, to: orphan)
+      return .redeliveryOfOwnTask
+    }
     guard !delivery.message.isDeletionProbe else {
       tasks.settle(task, as: .ack)
       return .probe
@@ -119,7 +120,7 @@ final class TaskScheduler {
     // A copy has the same digest and the same recorded starts, so it is kept in its turn.
     if case .actNow(let action) = policy.decideStay(of: task.history) {
       task.mayRunElsewhere = true
-      settler.follow(settler.planner.planRun(of: task, after: action), for: task)
+      settler.follow(settler.planner.planBesideRun(of: task, after: action), for: task)
     }
     return .redeliveryOfOtherTask
   }
@@ -166,14 +167,25 @@ final class TaskScheduler {
   /// Handles the redelivery of a task that this worker still holds from a session that has ended.
   ///
   /// The task does not start again. It adopts the new delivery tag, so that its one run settles the redelivery.
-  private func reattach(_ redelivery: Delivery, to orphan: HeldTask) {
+  private func reattach(_ redelivery: HeldTask, to orphan: HeldTask) {
     guard orphan.state == .running,
       case .actNow(let action) = policy.decideStay(of: redelivery.history, isRunning: true)
-    else { return settler.reattach(orphan, redelivery: redelivery) }
-    // The redelivery becomes a task of its own, only to be replaced. The orphan keeps running, and adopts the copy.
-    let task = HeldTask(redelivery, from: orphan.queue, at: environment.timer.currentTime())
-    tasks.add(task)
-    settler.follow(settler.planner.planRun(of: task, after: action), for: task)
+    else { return settler.reattach(orphan, to: redelivery) }
+    // The redelivery stays a task of its own, only to be replaced. The orphan keeps running, and adopts the copy.
+    settler.follow(settler.planner.planBesideRun(of: redelivery, after: action), for: redelivery)
+  }
+
+  /// Gives the redeliveries whose copies have failed back to their runs, in this worker or in the claimants.
+  func rejoinUnreplacedTasks() {
+    for task in settler.takeUnreplacedTasks() {
+      if let orphan = tasks.orphanedTask(redeliveredAs: task.delivery, from: task.queue) {
+        settler.reattach(orphan, to: task)
+        continue
+      }
+      let isWithheld: Bool = keeper.intercept(
+        task, lastResultTime: lastResultTime, expectsLongTasks: expectsLongTasks)
+      if !isWithheld, !gates.gate(of: task.queue).admitsDeliveries { settler.requeueOriginal(of: task) }
+    }
   }
 
   /// Requeues the tasks of a queue that its gate does not let wait in the worker.

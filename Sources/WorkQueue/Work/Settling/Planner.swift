@@ -59,6 +59,14 @@ struct Planner {
     }
   }
 
+  /// Returns the plan for the redelivery of a task that is running, or may run elsewhere; a failed copy starts no second run.
+  func planBesideRun(of task: HeldTask, after action: RedeliveryPolicy.StartAction) -> Plan {
+    let plan: Plan = planRun(of: task, after: action)
+    guard case .publish(let copy, let then, let refused, let late?) = plan else { return plan }
+    return .publish(
+      copy, then: then, refused: .rejoinRun(otherwise: refused), late: .rejoinRun(otherwise: late))
+  }
+
   private func checkingCaller(of task: HeldTask, before run: Plan) -> Plan {
     let isRetriedCall =
       outputRouting.servesCallers && task.delivery.attempt > 1 && task.delivery.callTimeout != nil

@@ -35,6 +35,8 @@ final class Settler {
   private var parkingReporter: ParkingReporter
   /// The results of cancelled tasks, until `takeSettledCancellations()` returns them.
   private var cancelledResults: [AttemptResult] = []
+  /// The tasks at the step `Plan.rejoinRun`, until `takeUnreplacedTasks()` returns them.
+  private var unreplacedTasks: [HeldTask] = []
   /// The publishes that come before a run, which are the only ones with a time limit; some may have just ended.
   private var publishesBeforeRun: [TaskPublish] = []
 
@@ -160,6 +162,10 @@ final class Settler {
       guard gates.gate(of: task.queue).admitsDeliveries else { return requeueOriginal(of: task) }
       task.plan = plan
       tasks.move(task, to: .prefetched)
+    case .rejoinRun(let nextPlan):
+      task.plan = nextPlan
+      tasks.move(task, to: .prefetched)
+      unreplacedTasks.append(task)
     case .settle(let disposition, let counter):
       let mustAwaitConfirm = reportCompletion(of: task, countedAs: counter)
       guard mustAwaitConfirm else { return finish(task, with: disposition, countingAs: counter) }
@@ -329,9 +335,14 @@ final class Settler {
 
   // MARK: Orphaned tasks
 
+  /// Removes and returns the redeliveries that must rejoin their runs; each has the plan for the case that it cannot.
+  func takeUnreplacedTasks() -> [HeldTask] {
+    unreplacedTasks.isEmpty ? [] : exchange(&unreplacedTasks, with: [])
+  }
+
   /// Attaches a redelivery to its orphaned task, and resumes the task's plan if the attempt is over.
-  func reattach(_ task: HeldTask, redelivery: Delivery) {
-    tasks.reattach(task, redelivery: redelivery)
+  func reattach(_ task: HeldTask, to redelivery: HeldTask) {
+    tasks.reattach(task, to: redelivery)
     let hasEnded = task.state == .awaitingRedelivery
     environment.report(.reattached(task, hasEnded: hasEnded))
     if hasEnded, let plan = task.plan { follow(plan, for: task) }

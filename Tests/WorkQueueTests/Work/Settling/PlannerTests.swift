@@ -234,6 +234,7 @@ import Testing
           }
           plan = end(task, isHit(trouble / 4) ? .interrupted : .exited(habit == .fails ? 1 : 0))
         case .endWithoutRun(let outcome): plan = end(task, outcome)
+        case .rejoinRun(let otherwise): plan = otherwise
         case .settle(.ack, _): return
         case .settle, .leaveUnacked: return copies.insert((message, returns + 1), at: 0)
         case .publish(let destination, let then, let refused, let late):
