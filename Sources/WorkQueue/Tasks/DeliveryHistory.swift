@@ -19,6 +19,8 @@ package struct DeliveryHistory: Equatable, Sendable {
   /// Such a task is marked as redelivered at once, so it looks just like a task that has failed in this queue. Only after
   /// a requeue does its `x-acquired-count` begin anew (`BrokerRetryTests`).
   let mayHaveForeignCounts: Bool
+  /// The part of `deliveryCount` that can be blamed on the task's runs from this queue.
+  let ownDeliveryCount: Int
   /// The number of runs that were started since the last finished run, according to the header `TaskHeaders.starts`.
   package let recordedStarts: Int
   /// Whether the task was delivered before, as this message or as the original that this message replaces.
@@ -36,6 +38,9 @@ package struct DeliveryHistory: Equatable, Sendable {
     failedDeliveryCount = acquiredCount > 0 && deliveryCount > acquiredCount ? 0 : deliveryCount
     mayHaveForeignCounts =
       deliveryCount > failedDeliveryCount || DeathRecord.all(in: headers).contains { !$0.isEndOfDelay }
+    // Up to RabbitMQ 4.2, which has no `x-acquired-count`, each queue counts from zero.
+    let ownCountIfForeign: Int = deliveryCount > acquiredCount ? acquiredCount : 0
+    ownDeliveryCount = mayHaveForeignCounts && acquiredCount > 0 ? ownCountIfForeign : deliveryCount
     recordedStarts = headers?.count(forHeader: TaskHeaders.starts) ?? 0
     wasDeliveredBefore = isRedelivered || headers?[TaskHeaders.starts] != nil
     // A quorum queue of RabbitMQ 4.3 counts a nack only in `x-acquired-count`, so either header rules out a classic

@@ -20,6 +20,7 @@ internal import SystemSupport
 /// 4. **Refused copies.** A full queue refuses the copy, so the suspect runs as it is, and its delivery count stands in for
 ///    further recorded starts. At five, a blamed suspect is parked. Up to RabbitMQ 4.2, that also needs a recent crash on
 ///    this machine, because nacks raise the count, too. A classic queue that refuses the copies never parks the task.
+///    A count that a dead letter may have brought from another queue stands in for nothing.
 /// 5. **Isolation.** Tasks with recorded starts or refused copies start one after another, so that a crash has one culprit;
 ///    see `isolationEnd`. Other tasks run beside them.
 /// 6. **Unfinished replacements.** A crash during a replacement leaves both the original and its copy. So a task that may
@@ -343,7 +344,7 @@ extension DeliveryHistory {
   }
 
   /// The crashes of the task's earlier copies, which are its recorded starts less one, and the requeues of this message.
-  fileprivate var countedCrashes: Int { max(0, recordedStarts - 1) + deliveryCount }
+  fileprivate var countedCrashes: Int { max(0, recordedStarts - 1) + ownDeliveryCount }
   /// Whether a crash during the next run would park the task.
   fileprivate var isLastStart: Bool { countedCrashes + 1 >= RedeliveryPolicy.maxRecordedStarts }
 }

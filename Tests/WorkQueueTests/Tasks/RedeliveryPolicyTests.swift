@@ -30,6 +30,16 @@ import Testing
     return DeliveryHistory(headers: headers, isRedelivered: true)
   }
 
+  /// A delivery of a dead letter; RabbitMQ 4.3 continues the delivery count of the earlier queue.
+  private static func deadLetter(count: Int64, acquired: Int64?) -> DeliveryHistory {
+    var headers: FieldTable = [
+      "x-delivery-count": .int64(count),
+      "x-death": .array([.table(["queue": .text("first"), "reason": .text("delivery_limit")])]),
+    ]
+    headers["x-acquired-count"] = acquired.map { .int64($0) }
+    return DeliveryHistory(headers: headers, isRedelivered: true)
+  }
+
   /// A redelivery by a classic queue.
   private static func classic(starts: Int64 = 0) -> DeliveryHistory {
     DeliveryHistory(headers: [TaskHeaders.starts: .int64(starts)], isRedelivered: true)
@@ -112,6 +122,23 @@ import Testing
     var policy = makePolicy(jobs: jobs, tasksPerJob: tasksPerJob)
     let decided = actions.map { _ in next(history, in: &policy, running: running) }
     #expect(decided == actions)
+  }
+
+  @Test(
+    arguments: [
+      (deadLetter(count: 6, acquired: 6), copy(1)), (deadLetter(count: 10, acquired: 4), copy(1)),
+      (deadLetter(count: 11, acquired: 5), .replaceOrPark(recordedStarts: 1, countedCrashes: 5)),
+      (deadLetter(count: 5, acquired: nil), .replaceOrPark(recordedStarts: 1, countedCrashes: 5)),
+    ] as [(DeliveryHistory, Action)])
+  func `parks a dead letter only for the crashes in this queue`(history: DeliveryHistory, action: Action) {
+    var policy = makePolicy()
+    #expect(next(history, in: &policy) == action)
+  }
+
+  @Test func `with --retry-by broker, a dead letter is replaced to lose its count`() {
+    var policy = makePolicy(retriesByBroker: true)
+    let action = next(Self.deadLetter(count: 6, acquired: 6), in: &policy)
+    #expect(action == .replaceForeignCount(recordedStarts: 0, usedAttempts: 6))
   }
 
   @Test func `a suspect that has just crashed another worker is blamed again`() {
