@@ -48,8 +48,6 @@ package final class QueueBrowser {
   private var lock: ReadingLock = .notHeld
   private let version: BrokerVersion?
   private let isSourceDelayQueue: Bool
-  /// Whether the source is a delay queue whose delivery limit counts readings.
-  private let isSourceLimitedDelayQueue: Bool
   private let report: (Event) -> Void
   private var outbox: Outbox<BrowserPublish>
   private let completions: CompletionOutbox
@@ -96,7 +94,6 @@ package final class QueueBrowser {
     self.report = report
     self.version = version
     isSourceDelayQueue = DelayQueue.isDelayQueueName(options.source)
-    isSourceLimitedDelayQueue = DelayQueue(name: options.source)?.limitsReadings(on: version) == true
     summary = Summary(
       initialReadyCount: readyCount, otherConsumerCount: Int(status.consumerCount),
       hasLockTimedOut: lock == .timedOut)
@@ -256,6 +253,10 @@ package final class QueueBrowser {
       guard error.reason == .vanishedQueue, hasTakenAllTasks else { throw error }
     }
     try lock.release(on: sourceConnection)
+    // The broker logs the probe of a queue with a limit, so the probe is made only if its answer matters.
+    if summary.mayEndDelayEarly, let queue = DelayQueue(name: options.source) {
+      summary.mayEndDelayEarly = try queue.checkLimitsReadings(on: sourceConnection)
+    }
     outbox.disconnect()
     completions.finish(within: Self.completionTimeout)
     if exitReason == nil, summary.movedCount > 0 { scan.scannedQueue.waitUntilOwnConsumersAreGone() }
@@ -390,7 +391,7 @@ package final class QueueBrowser {
 
   /// Leaves a task in the source, either to be requeued at the end or to be replaced by a copy.
   private func keep(_ task: Delivery) {
-    if isSourceLimitedDelayQueue, Self.countsNearDefaultLimit.contains(task.history.deliveryCount) {
+    if isSourceDelayQueue, Self.countsNearDefaultLimit.contains(task.history.deliveryCount) {
       summary.mayEndDelayEarly = true
     }
     // A task behind the tasks that were ready at the start may itself be a copy, and is replaced only to save it.

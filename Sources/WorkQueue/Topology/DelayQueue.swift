@@ -108,32 +108,57 @@ package struct DelayQueue: Hashable, Sendable {
   /// The declaration as a quorum queue with the broker's delivery limit; without quorum queues, use its `asClassic` variant.
   package var declaration: Queue { makeDeclaration(expiryMargin: Self.expiryMargin) }
 
-  /// Returns the declaration for a version of RabbitMQ, with no delivery limit for a weekly queue.
+  /// Returns the declaration of a new queue on a version of RabbitMQ, which has no delivery limit that counts readings.
   ///
   /// On RabbitMQ 4.0 to 4.2, the 21st reading of a queue with the default limit dead-letters its tasks early. The broker
-  /// refuses a declare whose arguments differ from those of the queue, and names the first difference. `QueueSetup` uses
-  /// an existing queue only if that difference is `x-expires`, which the broker compares before `x-delivery-limit`. So
-  /// the expiry differs, too, and queues that never expire keep the default limit (`DelayQueueLimitTests`).
+  /// refuses a declare whose arguments differ from those of the queue, and names the first difference. A weekly queue
+  /// without a limit also has another `x-expires`, which the broker compares first, and which every version of workq
+  /// tolerates. Other queues keep the default limit where it does no harm, because workq 3.1 cannot use them without it
+  /// (`DelayQueueLimitTests`).
   package func declaration(on version: BrokerVersion?) -> Queue {
-    guard week != nil, version?.hasDefaultDeliveryLimit == true else { return declaration }
+    let needsNoLimit: Bool? = week == nil ? version?.limitsNacksByDefault : version?.hasDefaultDeliveryLimit
+    return needsNoLimit == true ? unlimitedDeclaration : declaration
+  }
+
+  /// The declaration without a delivery limit, which an existing queue can have on any version from RabbitMQ 4.0 on.
+  var unlimitedDeclaration: Queue {
     var queue = makeDeclaration(expiryMargin: Self.unlimitedExpiryMargin)
     queue.arguments["x-delivery-limit"] = .int64(-1)
     return queue
   }
 
   /// Returns all declarations with which any version of workq may have created the queue, the most likely one first.
-  func knownDeclarations(on version: BrokerVersion?) -> [Queue] {
-    let earlier = makeDeclaration(expiryMargin: Self.earlierExpiryMargin)
-    let quorumQueues = [declaration(on: version), declaration, earlier]
+  package func knownDeclarations(on version: BrokerVersion?) -> [Queue] {
+    var quorumQueues = [
+      declaration(on: version), declaration, makeDeclaration(expiryMargin: Self.earlierExpiryMargin),
+    ]
+    if version?.hasDefaultDeliveryLimit == true { quorumQueues.append(unlimitedDeclaration) }
     return (quorumQueues + quorumQueues.map(\.asClassic)).reduce(into: []) {
       if !$0.contains($1) { $0.append($1) }
     }
   }
 
-  /// Returns whether the queue has a delivery limit that counts readings; see `declaration(on:)`.
-  func limitsReadings(on version: BrokerVersion?) -> Bool {
-    guard let version else { return false }
-    return week == nil && version.limitsNacksByDefault
+  /// Returns whether the queue has a delivery limit that counts readings, as those of workq 3.1 have; true if that is hidden.
+  func checkLimitsReadings(on connection: Connection) throws(AMQPError) -> Bool {
+    guard week == nil, BrokerVersion(serverVersion: connection.serverVersion)?.limitsNacksByDefault == true
+    else {
+      return false
+    }
+    do throws(AMQPError) {
+      return try connection.probe(aboutQueue: name) { (connection) throws(AMQPError) in
+        try !QueueLifetimeProbe.checkExists(unlimitedDeclaration, on: connection)
+      }
+    } catch  where error.kind == .accessRefused || connection.survivedUnencodableReply(error) {
+      return true
+    }
+  }
+
+  /// Returns the declaration that may fit if the broker has refused `refused` for its delivery limit; nil for other errors.
+  func declaration(insteadOf refused: Queue, after error: AMQPError) -> Queue? {
+    guard week == nil, error.mismatch?.property == "x-delivery-limit" || error.mayBeCausedByName else {
+      return nil
+    }
+    return refused == declaration ? unlimitedDeclaration : declaration
   }
 
   /// Returns the declaration of a quorum delay queue, which expires only if it is a weekly queue.

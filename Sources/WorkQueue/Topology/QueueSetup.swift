@@ -254,6 +254,13 @@ private struct SetupProcedure {
         name: name, event: .mayIgnoreQuorumArguments(queue: name, serverVersion: serverVersion))
     }
     if isUsable(despite: quorumError, isNew: isNew) { return ResolvedQueue(name: name) }
+    // The queue may be older than this version of workq, or of RabbitMQ.
+    if case .delayQueue(let queue) = target, version?.hasDefaultDeliveryLimit == true,
+      let other = queue.declaration(insteadOf: quorum, after: quorumError)
+    {
+      if let error = try perform(.declare(other)) { throw .failed(error) }
+      return ResolvedQueue(name: name)
+    }
     guard [.preconditionFailed, .unsupported].contains(quorumError.kind) else { throw .failed(quorumError) }
 
     if let classicError = try perform(.declare(quorum.asClassic)) {

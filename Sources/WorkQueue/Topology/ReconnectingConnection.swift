@@ -164,7 +164,9 @@ package struct ReconnectingConnection: ~Copyable {
     }
     guard let request = knownQueues.pendingRequest else { throw error }
     let requestError = error.with(operation: request.operation)
-    guard [.unsupported, .unavailable].contains(error.kind) else { throw requestError }
+    guard [.unsupported, .unavailable].contains(error.kind) || error.mayBeCausedByName else {
+      throw requestError
+    }
     // The broker has refused the request by closing the whole connection. The setup continues after the next log-in, so
     // a failure must stay in the cache for longer than connecting may take.
     knownQueues.handleResponse(

@@ -130,9 +130,13 @@ struct Declare {
       // A delay queue gets the properties that its name implies, and not the options' properties. Otherwise it would
       // not dead-letter its tasks to the work queue.
       let version = BrokerVersion(serverVersion: connection.serverVersion)
+      let isClassic: Bool = queueSettings.type == .classic
+      // An existing queue may be older than this version of workq, or of RabbitMQ.
+      let existing: Queue? = try (isNew || isClassic ? [] : delayQueue.knownDeclarations(on: version)).first {
+        try $0.arguments.queueType == .quorum && QueueLifetimeProbe.checkExists($0, on: connection)
+      }
       let declaration: Queue =
-        queueSettings.type == .classic
-        ? delayQueue.declaration.asClassic : delayQueue.declaration(on: version)
+        existing ?? (isClassic ? delayQueue.declaration.asClassic : delayQueue.declaration(on: version))
       request = WorkQueueRequest(declaration, preferredType: nil, hasRawArguments: true)
     }
     let declarer = QueueDeclarer(request: request, rawArgumentNames: queueSettings.extraArguments.map(\.name))
