@@ -46,6 +46,8 @@ extension Worker {
     // MARK: Failures
 
     package var retryPolicy: RetryPolicy = RetryPolicy()
+    /// Whether the user has given `--retry-delay`, so that a drain tries the names of its retry queues even if unlisted.
+    package var hasGivenRetryDelay: Bool = false
     /// The queue in which tasks are parked; nil means that each work queue has a failed queue of its own.
     package var failedQueue: String?
     /// This machine's name, for the headers of failed tasks.
@@ -74,8 +76,9 @@ extension Worker {
       failedQueue ?? RelatedQueueNames(of: queue).failedQueue
     }
 
-    /// Returns a work queue with the retry queues that the registry lists or, without one, that these options give.
+    /// Returns a work queue with the retry queues that the registry lists, and those that these options give.
     ///
+    /// The names of the default delays are tried only without a registry, because the broker logs each missing queue.
     /// `usedQueues` are those to which the worker has published, and which it may not have listed yet.
     package func family(of queue: String, registry: RegistryContents?, usedQueues: Set<String> = [])
       -> QueueFamily
@@ -83,7 +86,8 @@ extension Worker {
       let names: Set<String> = usedQueues.union(registry?.entries[queue] ?? [])
       // The time only matters for the names of delay queues.
       let family: QueueFamily = QueueFamily(
-        workQueue: queue, retryDelays: registry == nil ? retryPolicy.possibleDelays : [],
+        workQueue: queue,
+        retryDelays: registry == nil || hasGivenRetryDelay ? retryPolicy.possibleDelays : [],
         registeredNames: names, now: 0)
       return family.filtered(byRoles: .work, .retry)
     }

@@ -95,6 +95,7 @@ extension Work {
           summary: "Delay of the first retry; doubles each time", details: "At most 10 years.",
           apply: OptionValue.duration(atMost: DelayQueue.maxDelay) {
             $0.work.worker.retryPolicy.initialDelay = $1
+            $0.work.worker.hasGivenRetryDelay = true
           }),
         .value(
           "retry-max-delay", valueName: "duration", default: "1h", summary: "Maximum delay before a retry",

@@ -43,6 +43,11 @@ import WorkQueue
         #expect(bare == given)
       // This setting is nil without the option, because giving `--dot` can cause a warning.
       case "dot": #expect(Self.settings(option, option.defaultValue)?.work.durationPerDot == .seconds(1))
+      // A drain looks for the retry queues of a delay that was given.
+      case "retry-delay" where subcommand == "work":
+        #expect(
+          Self.settings(option, option.defaultValue)?.work.worker.retryPolicy
+            == Settings().work.worker.retryPolicy)
       default: #expect(Self.settings(option, option.defaultValue) == Settings(), "\(option.longName)")
       }
     }
