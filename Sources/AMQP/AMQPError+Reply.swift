@@ -121,11 +121,14 @@ extension AMQPError {
     case missingBinding
     /// An error in the broker ended the connection.
     case internalError
+    /// The broker has closed the connection, as at its shutdown or for an operator.
+    case connectionForced
   }
 
   /// The reason with which workq has made the error, or else the one in the broker's text, if that text is a known one.
   package var reason: Reason? {
     if let storedReason { return storedReason }
+    if detail.hasPrefix("CONNECTION_FORCED") { return .connectionForced }
     let fallback: Reason? = detail.hasPrefix("INTERNAL_ERROR") ? .internalError : nil
     // Most errors do not come from the broker. They return here, because the first use of a regular expression takes a
     // millisecond.

@@ -9,6 +9,8 @@ internal import SystemSupport
 package struct HiddenRetries {
   /// The broker's default timeout of three minutes, and a margin for the tasks to arrive.
   package static let maxDuration: Duration = .seconds(200)
+  /// How long a drain waits for a retry that a full work queue has refused, which was seen to take up to two timeouts.
+  package static let maxDurationAtFullQueue: Duration = .seconds(420)
 
   /// The ready count of each delay queue at the last complete count.
   private var scheduledCounts: [QueueFamily.Member: Int] = [:]

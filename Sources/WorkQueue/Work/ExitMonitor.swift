@@ -63,6 +63,9 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   /// Whether the worker should subscribe to its queues, which it should not during the second step of a drain.
   var wantsTasks: Bool { !limits.drains || drain.wantsTasks }
 
+  /// Whether the worker was idle at the last `evaluate`, and would have got any ready task.
+  var isReadyForTasks: Bool { activity.readySince != nil }
+
   /// Lets the timeout for unconfirmed publishes begin anew.
   func resetPublishTimeout() { onlyPublishingSince = nil }
 

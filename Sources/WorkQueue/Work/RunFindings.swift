@@ -14,6 +14,11 @@ package enum DrainObstacle: Equatable, Sendable {
   case reader(queue: String)
   /// The broker has neither responded nor refused.
   case noAnswer(AMQPError)
+  /// This queue still counts the consumer of a connection that the drain has lost; see `ConsumerCensus`.
+  case oldConnection(queue: String)
+
+  /// How long a drain waits for the broker to give up a connection, which takes 90 s with the default heartbeats.
+  package static let oldConnectionTimeout: Duration = .seconds(180)
 }
 
 /// All that decides the exit code and the last line of a worker that has stopped in an orderly way.
@@ -38,6 +43,10 @@ package struct RunFindings: Equatable, Sendable {
   ///
   /// Each of them either waits in that queue, or has gone to another worker.
   package var overdueRetries: [String: Int] = [:]
+  /// The due retries of a drain that has been alone, which are in no queue's count, and have not come back.
+  package var missingRetryCount: Int = 0
+  /// The queues that may still count the consumer of a connection that the drain has lost.
+  package var queuesWithOldConnection: [String] = []
   /// The work queues that have retries; this is empty if the drain has not counted them since its last task.
   package var countedRetries: [CountedRetries] = []
   /// The registry, which lists the queues of `declare --recreate`; nil unless the drain has run out of tasks.

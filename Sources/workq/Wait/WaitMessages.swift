@@ -33,6 +33,12 @@ extension HiddenRetries {
     "retries were due during an outage, and RabbitMQ can hold these for 3 min where no queue shows them; "
       + "waiting up to \(duration.formatted)"
   }
+
+  /// Says that retries of a drain have not come back, and names the usual cause.
+  static func phrase(forMissing count: Int) -> String {
+    "\(NumberFormat.taskCount(count)) failed, and \(count == 1 ? "its retry has" : "their retries have") not come back: "
+      + "RabbitMQ hides a retry for minutes if its queue was full when it was due"
+  }
 }
 
 extension OutageEvent {

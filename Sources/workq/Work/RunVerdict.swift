@@ -23,18 +23,22 @@ struct RunVerdict {
   var failure: Failure? {
     let failuresByPrecedence: [Failure?] = [
       failureOfCommand, failureOfTasks, failureForAbandonedTasks, failureForOverdueRetries, failureOfOutput,
-      failureOfCount, failureForOwnRetries, failureForOtherRetries,
+      failureOfCount, failureForMissingRetries, failureForOwnRetries, failureForOtherRetries,
     ]
     return failuresByPrecedence.compactMap(\.self).first
   }
 
   /// The lines that say what a drain leaves, because the exit code 0 looks like finished work.
   var notes: [String] {
-    guard limits.drains, hasReachedLimit, findings.ending == .timeUp else { return notesOnRetries }
-    let phrases: [String] =
-      findings.queuesAtTimeUp?.flatMap(Self.describe) ?? ["an unknown number of tasks waiting"]
-    return phrases.isEmpty
-      ? [] : ["--max-time has ended the drain, with \(phrases.joined(separator: ", and "))"]
+    guard limits.drains, hasReachedLimit else { return [] }
+    var notes: [String] = findings.ending == .timeUp ? notesOnTimeUp : notesOnRetries
+    notes += findings.queuesWithOldConnection.map {
+      "tasks may be left: \(Self.describeOldConnection(to: $0))"
+    }
+    if findings.missingRetryCount > 0, failureForMissingRetries == nil {
+      notes.append(HiddenRetries.phrase(forMissing: findings.missingRetryCount))
+    }
+    return notes
   }
 
   /// The line that `--quiet` must not hide, for a run whose exit code does not say that no task is left.
@@ -129,11 +133,30 @@ struct RunVerdict {
         + "(try again when the command has ended, or the node is back)"
     case .noAnswer(let error):
       "they could not be counted for \(duration): \(error.fullDescription) (try again later)"
+    case .oldConnection(let queue):
+      "\(describeOldConnection(to: queue)) after \(DrainObstacle.oldConnectionTimeout.formatted) "
+        + "(try again when the broker has closed it, or its node is back)"
     }
+  }
+
+  private static func describeOldConnection(to queue: String) -> String {
+    "the broker still seems to have this worker's old connection to '\(queue)'"
   }
 
   /// Whether a retry that is left fails the run; with `--wait-for-retries`, only a limit of the user's leaves one.
   private var answersForRetries: Bool { hasReachedLimit && limits.drains && !limits.waitsForRetries }
+
+  private var failureForMissingRetries: Failure? {
+    let isWaitOver: Bool = findings.ending == .emptyQueues || (answersForRetries && findings.hasRunOutOfTasks)
+    guard hasReachedLimit, findings.missingRetryCount > 0, isWaitOver || settings.work.failsOnRetry else {
+      return nil
+    }
+    let remedy: String =
+      limits.waitsForRetries ? " (try again later, unless it was purged or has expired)" : retryRemedy
+    return Failure(
+      settings.work.failsOnRetry ? .tasksFailed : .temporaryFailure,
+      message: HiddenRetries.phrase(forMissing: findings.missingRetryCount) + remedy)
+  }
 
   private var failureForOwnRetries: Failure? {
     let count: Int = counts.scheduledRetryCount + findings.brokerRetryCount
@@ -170,6 +193,13 @@ struct RunVerdict {
   }
 
   // MARK: Notes
+
+  private var notesOnTimeUp: [String] {
+    let phrases: [String] =
+      findings.queuesAtTimeUp?.flatMap(Self.describe) ?? ["an unknown number of tasks waiting"]
+    return phrases.isEmpty
+      ? [] : ["--max-time has ended the drain, with \(phrases.joined(separator: ", and "))"]
+  }
 
   private static func describe(_ family: FamilySnapshot) -> [String] {
     let counts: [(count: Int, place: String)] = [

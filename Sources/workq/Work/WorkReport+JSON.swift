@@ -106,6 +106,10 @@ extension WorkReport {
       [.event: "unreachable", .error: error.detail, .retryInSeconds: retryDelay]
     case .awaitingHiddenRetries(let count):
       [.event: "late_retries", .tasks: count, .seconds: HiddenRetries.maxDuration]
+    case .awaitingMissingRetries(let count):
+      [.event: "late_retries", .tasks: count, .seconds: HiddenRetries.maxDurationAtFullQueue]
+    case .awaitingOldConnection(let queue):
+      [.event: "awaiting_old_connection", .queue: queue, .seconds: DrainObstacle.oldConnectionTimeout]
     case .awaitingReader(let queue):
       [.event: "awaiting_reader", .queue: queue, .seconds: ReadingLock.timeout]
     case .awaitingRetries(let queue, let count):

@@ -266,6 +266,11 @@ struct WorkReport {
     case .reconnected(let serverVersion, let address):
       "connected again to \(serverVersion) at \(address.location)"
     case .awaitingHiddenRetries: HiddenRetries.message(waitingFor: HiddenRetries.maxDuration)
+    case .awaitingMissingRetries(let count):
+      "\(HiddenRetries.phrase(forMissing: count)); waiting up to \(HiddenRetries.maxDurationAtFullQueue.formatted)"
+    case .awaitingOldConnection(let queue):
+      "waiting up to \(DrainObstacle.oldConnectionTimeout.formatted) for the broker to give up this worker's old "
+        + "connection, which may hold tasks of '\(queue)'"
     case .awaitingReader(let queue):
       "waiting up to \(ReadingLock.timeout.formatted) for another command that reads '\(queue)'"
     case .sideJobRefused(let job, let error):

@@ -15,7 +15,7 @@ final class AckSender {
   /// Nil unless long tasks need a transaction on the current connection.
   private var holdSchedule: HoldSchedule?
   /// When an ack or nack was last sent.
-  private var lastAckTime: Instant = .past
+  private(set) var lastAckTime: Instant = .past
   private var heldCountAtLastAck: Int = 0
   /// Whether a subscription on this connection has begun while earlier subscriptions had many unacked tasks.
   private var hasOverlappingSubscriptions: Bool = false

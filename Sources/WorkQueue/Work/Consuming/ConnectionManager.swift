@@ -264,6 +264,7 @@ final class ConnectionManager {
     if let readyCount = status?.readyCount, readyCount > 0 { status?.readyCount = readyCount - 1 }
     if queue.lastSeenReadyCount > 0 { queue.lastSeenReadyCount -= 1 }
     queue.hasDeliverySinceCount = true
+    queue.census.recordDelivery()
   }
 
   // MARK: Disconnecting

@@ -38,6 +38,8 @@ final class Consumer: MonitoredConsumer {
   private static let maxSilence: Duration = .seconds(60)
   /// The interval of the passive declares that keep a classic queue with `x-expires` alive while it is not consumed.
   private static let keepAliveInterval: Duration = .seconds(1)
+  /// After this time, a queue is taken to have applied an ack.
+  private static let ackDelay: Duration = .milliseconds(200)
 
   let queue: TaskQueue
   let connectionManager: ConnectionManager
@@ -187,6 +189,7 @@ final class Consumer: MonitoredConsumer {
   /// Drops a connection that has failed, schedules the next attempt if there is one, and reports that.
   func handleDisconnect(_ error: AMQPError) -> ConnectionManager.Disconnect {
     if wasConnected, !isConnected { isInOutage = true }
+    if isConnected { queue.census.recordDisconnect(mayNotHaveNoticed: error.reason != .connectionForced) }
     let disconnect = connectionManager.scheduleReconnect(after: error)
     if disconnect.mayHaveLostResults { mayHaveLostResults = true }
     // The control listener must not take the error of a starting queue for a refusal of its own request.
@@ -221,6 +224,7 @@ final class Consumer: MonitoredConsumer {
 
   private func resetConnectionState() {
     resetSession()
+    subscription.recordAppliedAcks(oldestUnacked: nil)
     acceptsConsumerTimeout = true
     isInterruptionReported = false
     connectionManager.reset()
@@ -457,7 +461,7 @@ final class Consumer: MonitoredConsumer {
     var event: Event?
     // The setup may also look for the worker's other queues.
     if request.queueName == queue.name {
-      queue.recordReadyCount(from: response).map(environment.report)
+      record(response)
       if case .failure(let error) = response, error.kind == .notFound { event = .queueDeleted }
     }
     connectionManager.continueSetup(with: response)
@@ -507,7 +511,24 @@ final class Consumer: MonitoredConsumer {
 
   // MARK: The queue's status
 
-  func requestStatus() { connectionManager.requestStatus() }
+  func requestStatus() {
+    guard !connectionManager.isStatusPending else { return }
+    if queue.pendingAcks.isEmpty, ackSender.lastAckTime + Self.ackDelay <= environment.timer.turnTime {
+      subscription.recordAppliedAcks(oldestUnacked: tasks.oldestUnacked(of: queue)?.subscriptionNumber)
+    }
+    subscription.beginCount()
+    connectionManager.requestStatus()
+  }
+
+  /// Records what the response to a declare of the queue says about its tasks and its consumers.
+  private func record(_ response: QueueResponse) {
+    queue.recordReadyCount(from: response).map(environment.report)
+    guard case .success(let status) = response else { return }
+    queue.census.record(status, ownConsumers: subscription.countedSubscriptions)
+    let options: Worker.Options = environment.options
+    guard options.rate != nil || environment.hasMultipleQueues, options.prefetch > 0 else { return }
+    queue.census.recordBacklog(status, tolerance: 2 * Int(options.prefetch))
+  }
 
   func verifyEmptyStatus() {
     assert(isConnected && !isStatusPending, "only a status that has arrived on this connection is verified")
@@ -519,6 +540,11 @@ final class Consumer: MonitoredConsumer {
   private func requestStatusIfDue() {
     if isUnusedByChoice,
       environment.timer.isDueOrSchedule(connectionManager.lastStatusRequestTime + Self.keepAliveInterval)
+    {
+      requestStatus()
+    }
+    if environment.options.limits.drains, isConnected, !shutdown.isUnderway,
+      environment.timer.isDueOrSchedule(connectionManager.lastStatusRequestTime + queue.census.countInterval)
     {
       requestStatus()
     }
@@ -539,7 +565,7 @@ final class Consumer: MonitoredConsumer {
 
   private func handleStatusResponse(_ response: QueueResponse) throws(AMQPError) -> Event? {
     connectionManager.recordStatus(try? response.get())
-    queue.recordReadyCount(from: response).map(environment.report)
+    record(response)
     switch response {
     case .success(let status):
       // A queue that was force-deleted and recreated has lost its consumers without sending them `basic.cancel`

@@ -26,6 +26,10 @@ struct Subscription {
   private var receivedCountAtCancel: Int = 0
   /// The number of subscriptions so far; each gets a new consumer tag, because the broker may still know the last tag.
   private(set) var count: Int = 0
+  /// The number of the oldest subscription that the queue may count; a quorum queue counts a cancelled one with unacked tasks.
+  private var oldestCountedNumber: Int = 1
+  /// The number of the subscription that was active at `beginCount()`, if one was.
+  private var numberAtCount: Int?
 
   init(queue: String, baseTag: String, priority: Int32) {
     self.queue = queue
@@ -37,6 +41,10 @@ struct Subscription {
   /// Whether many deliveries have arrived since `basic.cancel`, and more may follow.
   var hasManyLateDeliveries: Bool {
     state == .cancelling && receivedCount - receivedCountAtCancel >= Self.minManyLateDeliveries
+  }
+  /// How many of this consumer's subscriptions the response to the last passive declare can include.
+  var countedSubscriptions: ClosedRange<Int> {
+    (state == .active && numberAtCount == count ? 1 : 0)...(count + 1 - oldestCountedNumber)
   }
   private var consumerTag: String { count == 1 ? baseTag : "\(baseTag)-\(count)" }
 
@@ -68,6 +76,14 @@ struct Subscription {
     state = .cancelling
     receivedCountAtCancel = receivedCount
     try connection?.cancel(consumerTag: consumerTag)
+  }
+
+  /// Records that a passive declare is sent.
+  mutating func beginCount() { numberAtCount = state == .active ? count : nil }
+
+  /// Records that the queue has applied all acks, and that this subscription has delivered the oldest unacked task.
+  mutating func recordAppliedAcks(oldestUnacked number: Int?) {
+    oldestCountedNumber = number ?? (state == .inactive ? count + 1 : count)
   }
 
   /// Records `basic.consume-ok`.

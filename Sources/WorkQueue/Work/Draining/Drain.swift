@@ -13,6 +13,9 @@ internal import SystemSupport
 /// A throttled worker cannot take the first step, and may have just requeued more tasks than the queue applies in seconds. So it
 /// verifies a count of zero with `basic.get`, whose response follows the nacks, and then counts once more.
 ///
+/// A zero does not show what an old connection of this worker holds, or a retry that the broker hides. If the
+/// `ConsumerCensus` gives a reason, the drain waits for these after its first zero, and then begins anew.
+///
 /// No count includes the tasks that a reader such as `workq peek` holds. So between the two steps, the drain waits until
 /// each queue has been without a reader. It is still subscribed then, and gets what one reader returns before the next
 /// reader can take it. That search also finds the retry queues. If there are any, a `RetryCheck` follows the second step.
@@ -43,9 +46,17 @@ final class Drain<Source: MonitoredConsumer> {
     case sent
   }
 
+  private enum Wait: Hashable {
+    case oldConnection(queue: String)
+    case missingRetries
+    case retriesOfOtherRuns(queue: String)
+  }
+
   /// The phases in their order; any sign of a task leads back to the first one.
   private enum Phase {
     case awaitingFirstZero(Count)
+    case awaitingOldConnection(queue: String, until: Instant)
+    case awaitingMissingRetries(until: Instant)
     case searchingForReaders
     /// The families have the retry queues that the search has found.
     case awaitingFinalZero(Count, families: [QueueFamily])
@@ -72,8 +83,8 @@ final class Drain<Source: MonitoredConsumer> {
   private var doubtCount: Int = 0
   /// When a reader or a retry queue may last have returned tasks, from which time `--idle-timeout` counts anew.
   private(set) var lastSignOfTasks: Instant = .past
-  /// The queues for whose retries the drain has said that it waits.
-  private var announcedQueues: Set<String> = []
+  /// The waits that the drain has reported; a trickle of tasks would make it report them again and again.
+  private var announcedWaits: Set<Wait> = []
 
   init(
     consumers: [Source], counter: any FamilyCounter, limits: RunLimits, tasks: TaskTable, timer: LoopTimer,
@@ -92,7 +103,7 @@ final class Drain<Source: MonitoredConsumer> {
   /// Whether the worker should subscribe to its queues.
   var wantsTasks: Bool {
     switch phase {
-    case .awaitingFirstZero, .searchingForReaders: true
+    case .awaitingFirstZero, .awaitingOldConnection, .awaitingMissingRetries, .searchingForReaders: true
     case .awaitingFinalZero: false
     case .checkingRetries(let check): check.isWaiting
     }
@@ -119,6 +130,14 @@ final class Drain<Source: MonitoredConsumer> {
   func advance(in situation: Situation) -> Outcome {
     switch phase {
     case .awaitingFirstZero, .awaitingFinalZero: advanceCount(in: situation)
+    case .awaitingOldConnection(let queue, let deadline):
+      wait(
+        while: queueWithOldConnection == queue, until: deadline,
+        otherwise: .timedOut(.oldConnection(queue: queue)))
+    case .awaitingMissingRetries(let deadline):
+      wait(
+        while: countMissingRetries(in: situation.retries, at: timer.turnTime) > 0, until: deadline,
+        otherwise: .finished)
     case .searchingForReaders: advanceSearch(in: situation)
     case .checkingRetries(let check): advance(check)
     }
@@ -137,12 +156,18 @@ final class Drain<Source: MonitoredConsumer> {
     timer.setNeedsAnotherPass()
   }
 
+  private func announce(_ wait: Wait, by event: WorkerEvent) {
+    let isNews: Bool = announcedWaits.insert(wait).inserted
+    if isNews { report(event) }
+  }
+
   // MARK: The two counts
 
   private var count: Count {
     switch phase {
     case .awaitingFirstZero(let count), .awaitingFinalZero(let count, _): count
-    case .searchingForReaders, .checkingRetries: preconditionFailure("only the two steps have a count")
+    case .awaitingOldConnection, .awaitingMissingRetries, .searchingForReaders, .checkingRetries:
+      preconditionFailure("only the two steps have a count")
     }
   }
 
@@ -197,8 +222,7 @@ final class Drain<Source: MonitoredConsumer> {
   /// Begins what follows a count of zero; after the second step, that is the end unless other runs may have left retries.
   private func finishStep(in situation: Situation) -> Outcome {
     guard case .awaitingFinalZero(_, let families) = phase else {
-      counter.beginSearch()
-      enter(.searchingForReaders)
+      finishFirstStep(retries: situation.retries)
       return .keepRunning
     }
     let hasRetryQueue: Bool = families.contains { $0.members.contains { $0.role == .retry } }
@@ -218,6 +242,43 @@ final class Drain<Source: MonitoredConsumer> {
     return limits.waitsForRetries
       ? retries.nextExpectedTime(gracePeriod: RetryCalendar.drainGracePeriod, now: now)
       : retries.nextExpectedTime(dueBy: now + (limits.idleTimeout ?? .zero), now: now)
+  }
+
+  // MARK: What a drain that is alone has left with the broker
+
+  private var queueWithOldConnection: String? {
+    consumers.first { $0.queue.census.company == .oldConnection }?.queue.name
+  }
+
+  /// Returns the number of this worker's due retries that have not come back, although no other worker can have got them.
+  func countMissingRetries(in retries: RetryCalendar, at time: Instant) -> Int {
+    let dueCounts: [String: Int] = retries.countsByQueue(dueBy: time)
+    return consumers.map(\.queue).filter(\.census.hasBeenAlone).reduce(0) { $0 + (dueCounts[$1.name] ?? 0) }
+  }
+
+  private func finishFirstStep(retries: RetryCalendar) {
+    let missingCount: Int = limits.waitsForRetries ? countMissingRetries(in: retries, at: timer.turnTime) : 0
+    if let queue = queueWithOldConnection {
+      announce(.oldConnection(queue: queue), by: .awaitingOldConnection(queue: queue))
+      enter(.awaitingOldConnection(queue: queue, until: timer.turnTime + DrainObstacle.oldConnectionTimeout))
+    } else if missingCount > 0 {
+      announce(.missingRetries, by: .awaitingMissingRetries(count: missingCount))
+      enter(.awaitingMissingRetries(until: timer.turnTime + HiddenRetries.maxDurationAtFullQueue))
+    } else {
+      counter.beginSearch()
+      enter(.searchingForReaders)
+    }
+  }
+
+  /// Begins anew when the reason for a wait is gone; the consumers' own counts keep the census up to date meanwhile.
+  private func wait(while hasReason: Bool, until deadline: Instant, otherwise outcomeAtDeadline: Outcome)
+    -> Outcome
+  {
+    guard hasReason else {
+      beginAnew(countingAt: timer.turnTime)
+      return .keepRunning
+    }
+    return timer.isDueOrSchedule(deadline) ? outcomeAtDeadline : .keepRunning
   }
 
   // MARK: Readers, and the retries of other runs
@@ -262,8 +323,9 @@ final class Drain<Source: MonitoredConsumer> {
   private func beginWaiting(for check: RetryCheck) {
     enter(.checkingRetries(check))
     for retries in check.retries where !retries.hasOtherConsumer {
-      let isNews: Bool = announcedQueues.insert(retries.queue).inserted
-      if isNews { report(.awaitingRetries(queue: retries.queue, count: retries.count)) }
+      announce(
+        .retriesOfOtherRuns(queue: retries.queue),
+        by: .awaitingRetries(queue: retries.queue, count: retries.count))
     }
   }
 

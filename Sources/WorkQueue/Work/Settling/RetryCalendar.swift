@@ -5,7 +5,8 @@ internal import SystemSupport
 /// counts them.
 ///
 /// A retry is removed when its task comes back to this worker. A task that does not come back went to another worker,
-/// or is late because its work queue is full. It is still expected for a grace period after its time.
+/// or is late because its work queue is full. It is still expected for a grace period after its time, and is forgotten
+/// later, unless the calendar `keepsOverdueRetries`.
 struct RetryCalendar {
   private struct Key: Hashable {
     let workQueue: String
@@ -18,8 +19,12 @@ struct RetryCalendar {
   static let drainGracePeriod: Duration = .seconds(10)
   private static let minPruneThreshold: Int = 1000
 
+  /// Whether a retry stays until its task comes back, as for a drain that has been alone.
+  var keepsOverdueRetries: Bool = false
   private var dueTimesByKey: [Key: [Instant]] = [:]
   private var count: Int = 0
+  /// The retries that have started here while copies were unconfirmed; a short delay can end before the confirm arrives.
+  private var earlyReturns: Set<Key> = []
   /// The due time that the last outage has given to its retries, which a further outage postpones again.
   private var postponedDueTime: Instant = .past
   /// When there are more retries than this, those that are no longer expected are removed.
@@ -30,9 +35,12 @@ struct RetryCalendar {
 
   /// Records that the broker has confirmed a copy that returns to a work queue after `delay`.
   mutating func add(_ copy: Message, of workQueue: String, after delay: Duration, from now: Instant = .now) {
-    dueTimesByKey[Key(workQueue: workQueue, copyHash: copy.copyHash), default: []].append(now + delay)
+    let key: Key = Key(workQueue: workQueue, copyHash: copy.copyHash)
+    let hasReturned: Bool = earlyReturns.remove(key) != nil
+    guard !hasReturned else { return }
+    dueTimesByKey[key, default: []].append(now + delay)
     count += 1
-    if count > pruneThreshold { prune(at: now) }
+    if count > pruneThreshold, !keepsOverdueRetries { prune(at: now) }
   }
 
   private mutating func prune(at now: Instant) {
@@ -45,12 +53,19 @@ struct RetryCalendar {
   /// Removes the retry of a task that starts here, if this worker has scheduled one.
   ///
   /// Every task passes through here, so the message is not even copied while no retry is scheduled.
-  mutating func remove(_ startingTask: @autoclosure () -> Message, of workQueue: @autoclosure () -> String) {
-    guard count > 0 else { return }
+  mutating func remove(
+    _ startingTask: @autoclosure () -> Message, of workQueue: @autoclosure () -> String,
+    hasUnconfirmedCopies: Bool = false
+  ) {
+    if !hasUnconfirmedCopies, !earlyReturns.isEmpty { earlyReturns = [] }
+    guard count > 0 || hasUnconfirmedCopies else { return }
     let message = startingTask()
     guard message.properties.headers?[TaskHeaders.attempts] != nil else { return }
     let key = Key(workQueue: workQueue(), copyHash: message.copyHash)
-    guard var dueTimes = dueTimesByKey[key] else { return }
+    guard var dueTimes = dueTimesByKey[key] else {
+      if hasUnconfirmedCopies { earlyReturns.insert(key) }
+      return
+    }
     dueTimes.removeFirst()
     dueTimesByKey[key] = dueTimes.isEmpty ? nil : dueTimes
     count -= 1

@@ -105,7 +105,8 @@ final class Settler {
 
   /// Records that an attempt begins, so that the task no longer counts as a scheduled retry.
   func recordAttempt(of task: HeldTask) {
-    retryCalendar.remove(task.message, of: task.queue.name)
+    let hasUnconfirmedCopies: Bool = environment.options.limits.drains && tasks.publishingCount > 0
+    retryCalendar.remove(task.message, of: task.queue.name, hasUnconfirmedCopies: hasUnconfirmedCopies)
     let isFirstUndelayedRetry: Bool = brokerRetries.recordReturn(of: task)
     if isFirstUndelayedRetry { environment.report(.retriesNotDelayed(queue: task.queue.name)) }
   }
@@ -455,6 +456,8 @@ final class Settler {
   private func handleConfirm(of publish: TaskPublish) {
     let task = publish.task
     if case .retryQueue(let delay) = publish.destination {
+      retryCalendar.keepsOverdueRetries =
+        environment.options.limits.drains && environment.queues.contains(where: \.census.hasBeenAlone)
       retryCalendar.add(
         publish.message, of: task.queue.name, after: delay, from: environment.timer.currentTime())
     }
