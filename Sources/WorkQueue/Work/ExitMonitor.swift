@@ -110,7 +110,8 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     // because the command of `workq pause` may have taken their tasks out for the moment.
     let isThrottled = !admitsDeliveries && !consumers.allSatisfy(\.queue.isPaused)
     // A queue that the worker has just created is not consumed before it is on disk, and may have tasks by then.
-    let canSeeAllQueues = consumers.allSatisfy { $0.isConnected && !$0.awaitsDefinitionFlush }
+    let canSeeAllQueues =
+      drain.isOffline || consumers.allSatisfy { $0.isConnected && !$0.awaitsDefinitionFlush }
     let mayBeIdle = admitsDeliveries || (isThrottled && limits.drains)
     // A kept delivery can keep ready tasks from this worker, and is this worker's task if its claimant dies.
     let isIdle = tasks.isIdle && tasks.keptCount == 0 && canSeeAllQueues && mayBeIdle

@@ -9,7 +9,7 @@ final class FakeFamilyCounter: FamilyCounter {
   /// The work queues of each recount so far.
   private(set) var recounts: [[String]] = []
 
-  func beginSearch() {
+  func beginSearch(isOffline: Bool) {
     searchCount += 1
     isCounting = true
   }

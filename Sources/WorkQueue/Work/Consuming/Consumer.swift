@@ -210,6 +210,16 @@ final class Consumer: MonitoredConsumer {
   /// - Returns: False if the broker may redeliver tasks that are done.
   func close() -> Bool { connectionManager.close(prefetch: subscription.prefetch) }
 
+  /// Closes the connection of an idle drain as its exit would, although the drain may connect again.
+  func hangUp() {
+    assert(isUnsubscribed && tasks.isIdle, "closing waits for the broker, which no task may have to")
+    let areAcksProcessed: Bool = close()
+    if !areAcksProcessed { mayHaveLostResults = true }
+    // The worker goes on, so a first signal must again let its tasks finish.
+    Signals.interruptRequests(afterSignalCount: 2)
+    dropConnection()
+  }
+
   /// Continues the listener's probe, if there is one, while a further loss of the connection would requeue no task.
   func advanceControlProbe() {
     guard let probe = listener.probe else { return }

@@ -58,8 +58,8 @@ final class Drain<Source: MonitoredConsumer> {
     case awaitingOldConnection(queue: String, until: Instant)
     case awaitingMissingRetries(until: Instant)
     case searchingForReaders
-    /// The families have the retry queues that the search has found.
-    case awaitingFinalZero(Count, families: [QueueFamily])
+    /// The families have the retry queues that the search has found; nil if it got no connection.
+    case awaitingFinalZero(Count, families: [QueueFamily]?)
     case checkingRetries(RetryCheck)
   }
 
@@ -105,12 +105,21 @@ final class Drain<Source: MonitoredConsumer> {
     switch phase {
     case .awaitingFirstZero, .awaitingOldConnection, .awaitingMissingRetries, .searchingForReaders: true
     case .awaitingFinalZero: false
-    case .checkingRetries(let check): check.isWaiting
+    case .checkingRetries(let check): check.isWaiting && !check.isOffline
     }
   }
 
   /// Whether `--idle-timeout` may end the run, which it must not while the drain is deciding on its exit code.
-  var obeysIdleTimeout: Bool { if case .searchingForReaders = phase { false } else { wantsTasks } }
+  var obeysIdleTimeout: Bool {
+    switch phase {
+    case .awaitingFirstZero, .awaitingOldConnection, .awaitingMissingRetries: true
+    case .searchingForReaders, .awaitingFinalZero: false
+    case .checkingRetries(let check): check.isWaiting
+    }
+  }
+
+  /// Whether the worker must leave the connection of its first queue to the counts; see `RetryCheck`.
+  var isOffline: Bool { if case .checkingRetries(let check) = phase { check.isOffline } else { false } }
 
   /// The retries that the drain has counted since its last task.
   var countedRetries: [CountedRetries] {
@@ -225,10 +234,12 @@ final class Drain<Source: MonitoredConsumer> {
       finishFirstStep(retries: situation.retries)
       return .keepRunning
     }
-    let hasRetryQueue: Bool = families.contains { $0.members.contains { $0.role == .retry } }
+    // Going offline would requeue the unpublishable tasks, which make this run fail anyway.
+    let needsCheck: Bool =
+      families?.contains { $0.members.contains { $0.role == .retry } } ?? (tasks.unpublishableCount == 0)
     // A retry of this worker decides the exit code, whatever other runs have left.
     let hasOwnRetry: Bool = situation.retries.scheduledCount(after: timer.currentTime()) > 0
-    guard hasRetryQueue, !hasPostponedParking, !hasOwnRetry else { return .finished }
+    guard needsCheck, !hasPostponedParking, !hasOwnRetry else { return .finished }
     enter(.checkingRetries(makeRetryCheck(of: families)))
     return .keepRunning
   }
@@ -265,7 +276,7 @@ final class Drain<Source: MonitoredConsumer> {
       announce(.missingRetries, by: .awaitingMissingRetries(count: missingCount))
       enter(.awaitingMissingRetries(until: timer.turnTime + HiddenRetries.maxDurationAtFullQueue))
     } else {
-      counter.beginSearch()
+      counter.beginSearch(isOffline: false)
       enter(.searchingForReaders)
     }
   }
@@ -291,6 +302,8 @@ final class Drain<Source: MonitoredConsumer> {
       lastSignOfTasks = timer.turnTime
     case .timedOut(let obstacle):
       return .timedOut(obstacle)
+    case .refusedConnection:
+      return beginSecondStep(families: nil, in: situation)
     case .counted(let snapshots):
       let families: [QueueFamily] = snapshots.map(\.family)
       var check: RetryCheck = makeRetryCheck(of: families)
@@ -303,7 +316,7 @@ final class Drain<Source: MonitoredConsumer> {
     return .keepRunning
   }
 
-  private func beginSecondStep(families: [QueueFamily], in situation: Situation) -> Outcome {
+  private func beginSecondStep(families: [QueueFamily]?, in situation: Situation) -> Outcome {
     // A refused `basic.get` would requeue the unpublishable tasks, which make this run fail anyway.
     let needsGet: Bool = !consumers.allSatisfy(\.isSubscribed) && tasks.unpublishableCount == 0
     enter(.awaitingFinalZero(needsGet ? .unverified : .due(at: timer.turnTime), families: families))
@@ -311,7 +324,7 @@ final class Drain<Source: MonitoredConsumer> {
     return advanceCount(in: situation)
   }
 
-  private func makeRetryCheck(of families: [QueueFamily]) -> RetryCheck {
+  private func makeRetryCheck(of families: [QueueFamily]?) -> RetryCheck {
     RetryCheck(families: families, counter: counter, waitsForRetries: limits.waitsForRetries, timer: timer)
   }
 

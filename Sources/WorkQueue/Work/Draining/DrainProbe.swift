@@ -11,12 +11,14 @@ enum ProbeResult: Equatable {
   case counted([FamilySnapshot])
   /// The count has lasted for as long as readers wait for each other.
   case timedOut(DrainObstacle)
+  /// The broker permits no further connection, so the search must be made in place of the worker's own connection.
+  case refusedConnection
 }
 
 /// How a drain counts its queues; `DrainProbe` implements this over a connection, and unit tests without one.
 protocol FamilyCounter: AnyObject {
-  /// Begins a count that first finds out which retry queues exist.
-  func beginSearch()
+  /// Begins a count that first finds out which retry queues exist; `isOffline` if the worker closes a connection for it.
+  func beginSearch(isOffline: Bool)
   /// Begins another count of the queues that an earlier count has found.
   func beginRecount(of families: [QueueFamily])
   /// Continues the count; call this in each pass until the result is `counted` or `timedOut`.
@@ -38,6 +40,7 @@ final class DrainProbe: FamilyCounter {
     case readingRegistry(QueueRegistry)
     case findingRetryQueues(QueueDiscovery)
     case countingBetweenReaders(ReaderSearch)
+    case refusedConnection
   }
 
   /// The state of the step's next request.
@@ -48,8 +51,10 @@ final class DrainProbe: FamilyCounter {
 
   /// Why the connection is of no further use.
   private enum Failure {
-    /// The broker has refused the first log-in of a search, as at a limit on connections, or for an old password.
+    /// The broker has refused the first log-in of a search, as for an old password.
     case refusedLogin
+    /// The broker has refused the first connection of a search, as at a limit on connections.
+    case refusedConnection
     /// The broker has closed the connection to refuse the request that was sent (`UnencodableReply`, a broken stream).
     case refusedRequest
     /// The connection is lost or silent, or a queue is unavailable.
@@ -72,6 +77,7 @@ final class DrainProbe: FamilyCounter {
   private var hasReportedReader: Bool = false
   /// Whether the broker has accepted a connection since the search began.
   private var hasLoggedIn: Bool = false
+  private var isOffline: Bool = false
   private(set) var connection: Connection?
   /// The registry that the last search has read, if it could.
   private(set) var registry: RegistryContents?
@@ -81,12 +87,16 @@ final class DrainProbe: FamilyCounter {
     self.sourceBroker = sourceBroker
   }
 
+  /// Whether the probe still has the place of the worker's connection, which the broker would therefore refuse.
+  var hasPlaceOfWorker: Bool { isOffline && connection != nil }
+
   private var timer: LoopTimer { environment.timer }
   private var logVerbose: (String) -> Void { environment.connectionOptions.logVerbose }
 
   // MARK: Counts
 
-  func beginSearch() {
+  func beginSearch(isOffline: Bool) {
+    self.isOffline = isOffline
     // The reader of the registry opens a connection, which the later steps take over.
     dropConnection()
     hasLoggedIn = false
@@ -109,6 +119,7 @@ final class DrainProbe: FamilyCounter {
 
   func advance() -> ProbeResult {
     do throws(AMQPError) { try sendIfDue() } catch { handleFailure(error) }
+    if case .refusedConnection = step { return .refusedConnection }
     var queueWithReader: String?
     if case .countingBetweenReaders(let search) = step {
       guard search.request != nil else {
@@ -161,6 +172,8 @@ final class DrainProbe: FamilyCounter {
     switch step {
     case .idle:
       assertionFailure("a count is advanced only after it has begun")
+    case .refusedConnection:
+      break
     case .needsRegistry:
       let reader = try QueueRegistry(at: brokerAddress, options: connectionOptions)
       connection = reader.connection
@@ -261,7 +274,7 @@ final class DrainProbe: FamilyCounter {
       delay = search.record(response)
       if let queue = search.queueWithReader { obstacle = .reader(queue: queue) }
       step = .countingBetweenReaders(search)
-    case .idle, .needsRegistry, .readingRegistry:
+    case .idle, .needsRegistry, .readingRegistry, .refusedConnection:
       assertionFailure("only a step with requests gets a response")
     }
     exchange = .due(at: timer.turnTime + delay)
@@ -280,6 +293,9 @@ final class DrainProbe: FamilyCounter {
       logVerbose("cannot look for readers and retries: \(error.fullDescription)")
       // A search of no queues is complete at once.
       step = .countingBetweenReaders(ReaderSearch(families: [], logVerbose: logVerbose))
+    case (.refusedConnection, _):
+      logVerbose("closing the worker's connection, to look for readers and retries: \(error.fullDescription)")
+      step = .refusedConnection
     case (.refusedRequest, .readingRegistry):
       skipRegistry(after: error)
     case (.refusedRequest, _):
@@ -291,7 +307,9 @@ final class DrainProbe: FamilyCounter {
 
   private func classify(_ error: AMQPError) -> Failure {
     // After a log-in, the probe may know of retries already, which a later refusal must not hide.
-    if !hasLoggedIn, [.accessRefused, .connectionRefused].contains(error.kind) { return .refusedLogin }
+    if !hasLoggedIn, error.kind == .accessRefused { return .refusedLogin }
+    // The place that the worker has given up becomes free with a delay, and another client may take it first.
+    if !hasLoggedIn, error.kind == .connectionRefused, !isOffline { return .refusedConnection }
     guard connection?.isOpen == true, error.isCausedByRequest else { return .noAnswer }
     return switch (step, exchange) {
     case (.readingRegistry, _), (_, .sent): .refusedRequest

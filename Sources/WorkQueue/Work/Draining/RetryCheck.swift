@@ -8,6 +8,9 @@ internal import SystemSupport
 ///
 /// One count proves nothing. A retry that falls due is in neither queue's count for some milliseconds, and a consumer may
 /// be about to leave. So the check counts until two counts in a row agree.
+///
+/// At a limit on connections, the drain could make no search for readers and retry queues. Its check is then *offline*: the
+/// first count is that search, and the worker does without a connection until the drain begins anew.
 struct RetryCheck {
   enum Outcome: Equatable {
     case keepRunning
@@ -22,7 +25,7 @@ struct RetryCheck {
   private enum Stage: Equatable {
     /// The drain has no consumer; `previous` has the result of the last count, if there was one.
     case deciding(previous: [CountedRetries]?)
-    /// The drain consumes again, until the retry queues of `families` are empty (`--wait-for-retries`).
+    /// The drain consumes again unless it is offline, until the retry queues of `families` are empty (`--wait-for-retries`).
     case waiting
   }
 
@@ -34,21 +37,24 @@ struct RetryCheck {
   private let counter: any FamilyCounter
   private let waitsForRetries: Bool
   private let timer: LoopTimer
-  private var families: [QueueFamily]
+  let isOffline: Bool
+  /// The queues to count; nil until the search of an offline check has found them.
+  private var families: [QueueFamily]?
   private var stage: Stage = .deciding(previous: nil)
   /// When the next count begins; nil while a count is under way.
   private var nextCountTime: Instant? = .past
   /// The retries on which the check has decided to exit or to wait; empty before that.
   private(set) var retries: [CountedRetries] = []
 
-  init(families: [QueueFamily], counter: any FamilyCounter, waitsForRetries: Bool, timer: LoopTimer) {
+  init(families: [QueueFamily]?, counter: any FamilyCounter, waitsForRetries: Bool, timer: LoopTimer) {
     self.families = families
+    isOffline = families == nil
     self.counter = counter
     self.waitsForRetries = waitsForRetries
     self.timer = timer
   }
 
-  /// Whether the drain stays for the retries, and so must consume.
+  /// Whether the drain stays for the retries.
   var isWaiting: Bool { stage == .waiting }
 
   /// Continues the check; call this in each pass until the drain exits or begins anew.
@@ -56,17 +62,20 @@ struct RetryCheck {
     if let time = nextCountTime {
       guard timer.isDueOrSchedule(time) else { return .keepRunning }
       nextCountTime = nil
-      counter.beginRecount(of: families)
+      if let families { counter.beginRecount(of: families) } else { counter.beginSearch(isOffline: true) }
     }
     switch counter.advance() {
     case .pending, .awaitingReader: return .keepRunning
     case .timedOut(let obstacle): return .timedOut(obstacle)
     case .counted(let snapshots): return judge(snapshots)
+    case .refusedConnection:
+      preconditionFailure("only the search beside the worker's connection ends at a refusal")
     }
   }
 
   private mutating func judge(_ snapshots: [FamilySnapshot]) -> Outcome {
     guard snapshots.allSatisfy({ $0.readyCount(of: .work) == 0 }) else { return .mustBeginAnew }
+    if families == nil { families = snapshots.map(\.family) }
     let counted: [CountedRetries] = snapshots.map { CountedRetries($0, ownConsumerCount: 0) }.filter {
       $0.count > 0
     }
@@ -99,7 +108,7 @@ struct RetryCheck {
   private mutating func beginWaitIfWanted() -> Outcome {
     let unattendedQueues: [String] = retries.filter { !$0.hasOtherConsumer }.map(\.queue)
     guard waitsForRetries, !unattendedQueues.isEmpty else { return .mayExit }
-    families.removeAll { !unattendedQueues.contains($0.workQueue) }
+    families?.removeAll { !unattendedQueues.contains($0.workQueue) }
     stage = .waiting
     scheduleCount(after: Self.waitingPause)
     return .beganWaiting
