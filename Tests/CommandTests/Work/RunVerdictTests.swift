@@ -11,6 +11,7 @@ import Testing
     case emptyQueues, idleTimeout, timeUp, signal
     case done, parked, abandoned, incompleteFile
     case ownRetry, brokerRetry, overdueRetry, unattendedRetry, attendedRetry
+    case missingRetry, oldConnection, lastingOldConnection
     case reader, strandedTasks, backlog, uncountedBacklog
 
     func apply(to findings: inout RunFindings) {
@@ -30,6 +31,9 @@ import Testing
         findings.countedRetries = [
           CountedRetries(queue: "q", count: 2, hasOtherConsumer: self == .attendedRetry)
         ]
+      case .missingRetry: findings.missingRetryCount = 1
+      case .oldConnection: findings.queuesWithOldConnection = ["q"]
+      case .lastingOldConnection: findings.reason = .countTimedOut(.oldConnection(queue: "q"))
       case .reader: findings.reason = .countTimedOut(.reader(queue: "q"))
       case .strandedTasks: findings.placesOfStrandedTasks = ["see 'q.converting'"]
       case .backlog:
@@ -73,6 +77,18 @@ import Testing
     ("\(waiting) --idle-timeout 1s", [.ownRetry, .idleTimeout], 0, ""),
     ("--max-time 1s", [.overdueRetry, .timeUp], 0, ""),
     ("--max-time 1s --fail-on-retry", [.overdueRetry, .timeUp], 1, "its retry may still be waiting"),
+    // What a drain that is alone has left with the broker.
+    ("--drain", [.missingRetry, .emptyQueues], 75, "its retry has not come back"),
+    ("--drain --fail-on-retry", [.missingRetry, .emptyQueues], 1, "its retry has not come back"),
+    ("--drain --idle-timeout 1s", [.missingRetry, .idleTimeout], 75, "its retry has not come back"),
+    (waiting, [.missingRetry, .emptyQueues], 75, "unless it was purged or has expired"),
+    ("\(waiting) --idle-timeout 1s", [.missingRetry, .idleTimeout], 0, "its retry has not come back"),
+    ("\(waiting) --max-time 1s", [.missingRetry, .timeUp], 0, "its retry has not come back"),
+    ("\(waiting) --max-time 1s --fail-on-retry", [.missingRetry, .timeUp], 1, "its retry has not come back"),
+    ("--drain", [.oldConnection, .lastingOldConnection], 75, "old connection to 'q' after 3 min"),
+    ("--drain", [.parked, .oldConnection, .lastingOldConnection], 1, "1 parked"),
+    ("--drain --max-time 1s", [.oldConnection, .timeUp], 0, "old connection to 'q'"),
+    ("--drain --idle-timeout 1s", [.oldConnection, .idleTimeout], 0, "old connection to 'q'"),
     // The retries of other runs.
     ("--drain", [.unattendedRetry, .emptyQueues], 75, "and no other worker is consuming"),
     ("--drain --fail-on-retry", [.unattendedRetry, .emptyQueues], 1, "and no other worker is consuming"),

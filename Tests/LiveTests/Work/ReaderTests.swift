@@ -176,7 +176,22 @@ import Testing
     }
   }
 
-  @Test func `at a limit on connections, a drain assumes no reader`() throws {
+  @Test(arguments: types) func `at a limit on connections, a drain still waits for a reader`(type: String)
+    throws
+  {
+    try fill("q", type: type)
+    let reader = try startReader(of: "q")
+    try waitUntil("only the reader is connected") { try Broker.shared.connectionCount(in: host.name) == 1 }
+    try Broker.shared.limit(virtualHost: host.name, "max-connections", to: 2)
+    let worker = try drain("q").start()
+    try worker.waitForError("for another command that reads 'q'")
+    reader.signal(SIGKILL)
+    let result = try worker.end()
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.outputLines == ["2", "3", "1"])
+  }
+
+  @Test func `a drain succeeds with a single connection`() throws {
     try fill("task_queue", type: "classic")
     try waitUntil("the publisher has left") { try Broker.shared.connectionCount(in: host.name) == 0 }
     try Broker.shared.limit(virtualHost: host.name, "max-connections", to: 1)

@@ -42,7 +42,7 @@ import Testing
     for responses in [[nil], [mismatch("x-expires")], [mismatch("x-queue-type"), nil]] {
       var queues = KnownQueues()
       let setup = try setUp(target, [nil] + responses, &queues)
-      let declares = [retryQueue.declaration, retryQueue.declaration.asClassic].map {
+      let declares = [retryQueue.unlimitedDeclaration, retryQueue.unlimitedDeclaration.asClassic].map {
         QueueRequest.declare($0)
       }
       #expect(setup.requests == [.declarePassive(retryQueue.name)] + declares.prefix(responses.count))
@@ -63,7 +63,7 @@ import Testing
     let first = try setUp(target, [missing, error(.unsupported, "no such type"), nil], &queues)
     #expect(
       first.requests.dropFirst() == [
-        .declare(retryQueue.declaration), .declare(retryQueue.declaration.asClassic),
+        .declare(retryQueue.unlimitedDeclaration), .declare(retryQueue.unlimitedDeclaration.asClassic),
       ])
     #expect(first.events == [.fellBackToClassic(queue: "q.retry.10000ms", reason: "no such type")])
     let other = DelayQueue.retry(of: "q", after: .seconds(20))
@@ -88,12 +88,32 @@ import Testing
     }
   }
 
+  @Test(arguments: [("3.13.7", false), ("4.0.5", true), ("4.2.1", true), ("4.3.0", false)])
+  func `a new retry queue has no delivery limit only where readings count towards one`(
+    version: String, isUnlimited: Bool
+  ) throws {
+    var queues = KnownQueues()
+    let setup = try setUp(target, [missing, nil], &queues, on: "RabbitMQ \(version)")
+    #expect(
+      setup.requests.last == .declare(isUnlimited ? retryQueue.unlimitedDeclaration : retryQueue.declaration))
+  }
+
+  @Test(arguments: ["4.0.5", "4.3.0"])
+  func `uses an existing retry queue with or without a delivery limit`(version: String) throws {
+    var queues = KnownQueues()
+    let setup = try setUp(
+      target, [nil, mismatch("x-delivery-limit"), nil], &queues, on: "RabbitMQ \(version)")
+    #expect(setup.requests.contains(.declare(retryQueue.declaration)))
+    #expect(setup.requests.contains(.declare(retryQueue.unlimitedDeclaration)))
+    #expect(queues.cachedResult(for: target) == .success(retryQueue.name))
+  }
+
   @Test func `declares a quorum queue again when the first attempt failed with a temporary error`() throws {
     var queues = KnownQueues()
     _ = try setUp(target, [missing, error(.unavailable)], &queues)
     #expect(queues.cachedResult(for: target) == .failure(error(.unavailable)))
     let setup = try setUp(target, [missing, nil], &queues)
-    #expect(setup.requests[1] == .declare(retryQueue.declaration))
+    #expect(setup.requests[1] == .declare(retryQueue.unlimitedDeclaration))
   }
 
   @Test func `uses an existing failed queue as it is and declares a missing one`() throws {

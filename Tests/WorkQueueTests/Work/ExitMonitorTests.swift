@@ -1,8 +1,8 @@
-import AMQP
 import SystemSupport
 import TestSupport
 import Testing
 
+@testable import AMQP
 @testable import WorkQueue
 
 @Suite(.units) struct ExitMonitorTests {
@@ -248,6 +248,78 @@ import Testing
     scene.evaluate(after: .seconds(59))
     #expect(scene.consumer.isStatusPending == !waitsForRetries)
   }
+
+  // MARK: A drain that is alone
+
+  /// Returns a drain that has a first zero, but counts a further consumer since it has lost its connection.
+  private func makeDrainBesideOldConnection(idleTimeout: Duration? = nil) throws -> Scene {
+    let scene = Scene { limits in
+      limits.drains = true
+      limits.idleTimeout = idleTimeout
+    }
+    scene.consumer.queue.census.recordDisconnect(mayNotHaveNoticed: true)
+    try scene.count(ready: 0, consumers: 2)
+    return scene
+  }
+
+  @Test func `a drain consumes while it waits for its old connection, and gives up after three minutes`()
+    throws
+  {
+    let scene = try makeDrainBesideOldConnection()
+    #expect(scene.evaluate(after: .seconds(179)) == .keepRunning)
+    #expect(scene.monitor.wantsTasks)
+    #expect(scene.evaluate(after: .seconds(1)) == .countTimedOut(.oldConnection(queue: "q")))
+  }
+
+  @Test func `a drain counts anew when its old connection is gone`() throws {
+    let scene = try makeDrainBesideOldConnection()
+    scene.consumer.queue.census = ConsumerCensus()
+    scene.evaluate()
+    try scene.count(ready: 0)
+    #expect(scene.counter.searchCount == 1)
+  }
+
+  @Test func `the idle timeout ends the wait for an old connection`() throws {
+    try expect(
+      makeDrainBesideOldConnection(idleTimeout: .seconds(5)).evaluate(after: .seconds(5)),
+      equals: .ended(.idleTimeout))
+  }
+
+  @Test(arguments: [true, false])
+  func `only a drain that has been alone waits seven minutes for its overdue retry`(hasBeenAlone: Bool) throws
+  {
+    let scene = Scene { limits in
+      limits.drains = true
+      limits.waitsForRetries = true
+    }
+    scene.consumer.queue.census.record(
+      Queue.Status(name: "q", readyCount: 0, consumerCount: hasBeenAlone ? 1 : 2), ownConsumers: 1...1)
+    scene.retries.add(Message(body: []), of: "q", after: .seconds(-60), from: scene.worker.timer.turnTime)
+    try scene.count(ready: 0)
+    #expect(scene.monitor.wantsTasks == hasBeenAlone)
+    guard hasBeenAlone else { return }
+    #expect(scene.evaluate(after: .seconds(419)) == .keepRunning)
+    #expect(scene.evaluate(after: .seconds(1)) == .ended(.emptyQueues))
+  }
+
+  @Test func `a drain that gets no second connection counts offline, and returns for a task`() throws {
+    let scene = Scene { $0.drains = true }
+    scene.counter.result = .refusedConnection
+    try scene.count(ready: 0)
+    #expect(!scene.monitor.drain.isOffline, "deliveries may arrive until basic.cancel-ok")
+    scene.consumer.isSubscribed = false
+    scene.counter.result = .pending
+    try scene.count(ready: 0, consumers: 0)
+    scene.consumer.isConnected = false
+    #expect(scene.settle() == .keepRunning)
+    #expect(scene.monitor.drain.isOffline)
+    #expect(scene.counter.searchCount == 2)
+    scene.counter.result = .counted([FamilySnapshot(retries: 0, ready: 1)])
+    #expect(scene.settle() == .keepRunning)
+    #expect(!scene.monitor.drain.isOffline)
+  }
+
+  // MARK: Other limits
 
   @Test func `the idle timeout starts again with each task, and does not run without a connection`() {
     let scene = Scene { $0.idleTimeout = .seconds(10) }

@@ -147,6 +147,41 @@ import Testing
     try expect(host.sh(script).outputLines, equals: ["75", "0"])
   }
 
+  @Test(arguments: ["1h", "10s"])
+  func `a drain finds an unlisted retry only by a delay that it was given`(delay: String) throws {
+    try host.sh(
+      "workq publish -q q a; WORKQ_QUEUE_LIST=off workq work q --count 1 --retry-delay \(delay) -- false")
+    try expect(drain("--retry-delay", delay).run().status, equals: 75)
+    try drain().succeed()
+  }
+
+  private func permitOneConnection() throws {
+    try waitUntil("all clients have left") { try Broker.shared.connectionCount(in: host.name) == 0 }
+    try Broker.shared.limit(virtualHost: host.name, "max-connections", to: 1)
+  }
+
+  @Test(.everyVersion, arguments: types)
+  func `at a limit on connections, a drain still counts the retry`(type: String) throws {
+    try leaveRetry(type: type)
+    try permitOneConnection()
+    let result = try drain().run()
+    #expect(result.status == 75)
+    #expect(result.error == Self.notice)
+  }
+
+  @Test(arguments: types) func `at a limit on connections, a drain waits for the retry, and runs it`(
+    type: String
+  ) throws {
+    try leaveRetry(type: type)
+    try permitOneConnection()
+    let drain = try startWaitingDrain()
+    try Broker.shared.limit(virtualHost: host.name, "max-connections", to: 10)
+    try host.workq("retry", "q", "--now").succeed()
+    let result = try drain.end()
+    #expect(result.status == 0, "\(result.error)")
+    #expect(result.output == "a")
+  }
+
   @Test(.everyVersion) func `a drain that may not read the list tries the names of its options`() throws {
     try leaveRetry()
     try host.withUser(configure: "^q", write: ".*", read: "^q") { user in

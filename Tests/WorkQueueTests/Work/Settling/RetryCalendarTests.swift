@@ -28,6 +28,23 @@ import Testing
     #expect(calendar.scheduledCount() == 1)
   }
 
+  @Test func `does not expect a retry that has come back before its confirm`() {
+    var calendar = RetryCalendar()
+    calendar.remove(failed("a", attempts: 1), of: "q", hasUnconfirmedCopies: true)
+    calendar.add(failed("a", attempts: 1), of: "q", after: .zero)
+    #expect(calendar.isEmpty)
+  }
+
+  @Test(arguments: [true, false]) func `forgets many overdue retries unless it must keep them`(keeps: Bool) {
+    var calendar = RetryCalendar()
+    calendar.keepsOverdueRetries = keeps
+    let start = Instant.now
+    for second in 1...1001 {
+      calendar.add(failed("\(second)", attempts: 1), of: "q", after: .zero, from: start + .seconds(second))
+    }
+    #expect(calendar.countsByQueue(dueBy: .never) == ["q": keeps ? 1001 : 10])
+  }
+
   @Test func `expects an overdue task for 10 s, and does not count it as scheduled`() {
     let now = Instant.now
     var calendar = RetryCalendar()
