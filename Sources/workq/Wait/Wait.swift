@@ -196,11 +196,11 @@ extension Wait {
         $ workq wait resize upload --timeout 1h
         """,
       description: """
-        workq returns when no task of the queues is waiting, running or scheduled for retry, whoever has \
-        published it. The exit code is 0, or 1 if any task is parked. It is 75 if workq cannot tell \
-        whether tasks are left.
-        To wait for delayed tasks, too, add --delay all. AMQP does not show retries that a full work queue \
-        has refused, and retries that the broker delays (--retry-by broker). \
+        workq returns when it counts no task of the queues as waiting, running or scheduled for retry, whoever has \
+        published it. The exit code is 0, or 1 if any task is parked. It is 75 if workq finds that it cannot count \
+        the tasks.
+        To wait for delayed tasks, too, add --delay all. No count shows a retry that the broker hides, as it does if \
+        the work queue is full, or that it delays (--retry-by broker), so `wait` can exit with 0 before such a retry. \
         `workq publish --wait` has none of these limits.
         Without a queue, `wait` uses that of --queue or WORKQ_QUEUE; --url or WORKQ_URL names the broker.
         """,
