@@ -89,6 +89,9 @@ final class DeliveryKeeper {
     return true
   }
 
+  /// Removes the entry of a task that is about to be withheld anew.
+  func forget(_ task: HeldTask) { entries.removeAll { $0.task === task } }
+
   /// Keeps a task until a time, and returns the answer for its claimant.
   private func keep(_ entry: Entry, for claim: ClaimTable.Entry, digest: String, until expiry: Instant)
     -> ClaimMessage.Notice
@@ -147,7 +150,7 @@ final class DeliveryKeeper {
     let digests = Set(openClaims.map(\.digest))
     for task in tasks.all(.prefetched) where task.queue === queue && task.history.wasDeliveredBefore {
       guard let digest = task.claimDigest, digests.contains(digest) else { continue }
-      entries.removeAll { $0.task === task }
+      forget(task)
       entries.append(Entry(task, since: timer.turnTime))
       tasks.move(task, to: .awaitingClaim)
     }

@@ -182,6 +182,8 @@ final class TaskScheduler {
         settler.reattach(orphan, to: task)
         continue
       }
+      // A claim may have come, or ended, while the copy was under way.
+      keeper.forget(task)
       let isWithheld: Bool = keeper.intercept(
         task, lastResultTime: lastResultTime, expectsLongTasks: expectsLongTasks)
       if !isWithheld, !gates.gate(of: task.queue).admitsDeliveries { settler.requeueOriginal(of: task) }
