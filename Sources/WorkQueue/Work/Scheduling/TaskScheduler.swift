@@ -120,7 +120,7 @@ final class TaskScheduler {
     // A copy has the same digest and the same recorded starts, so it is kept in its turn.
     if case .actNow(let action) = policy.decideStay(of: task.history) {
       task.mayRunElsewhere = true
-      settler.follow(settler.planner.planBesideRun(of: task, after: action), for: task)
+      settler.carryOut(action, besideRunOf: task)
     }
     return .redeliveryOfOtherTask
   }
@@ -152,7 +152,7 @@ final class TaskScheduler {
       tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.isOutputStalled == true
     }
     guard case .actNow(let action) = policy.decideStay(of: task.history), mustWait else { return }
-    settler.follow(settler.planner.planRun(of: task, after: action), for: task)
+    settler.follow(settler.planRun(of: task, after: action), for: task)
   }
 
   /// Parks a task whose parking was postponed; it needs no job, and counts neither for `--count` nor for `--rate`.
@@ -172,7 +172,7 @@ final class TaskScheduler {
       case .actNow(let action) = policy.decideStay(of: redelivery.history, isRunning: true)
     else { return settler.reattach(orphan, to: redelivery) }
     // The redelivery stays a task of its own, only to be replaced. The orphan keeps running, and adopts the copy.
-    settler.follow(settler.planner.planBesideRun(of: redelivery, after: action), for: redelivery)
+    settler.carryOut(action, besideRunOf: redelivery)
   }
 
   /// Gives the redeliveries whose copies have failed back to their runs, in this worker or in the claimants.
@@ -279,7 +279,7 @@ final class TaskScheduler {
     let action = policy.decideStart(
       of: task.history, runningCount: tasks.runningCount, mayHaveCrashed: mayHaveCrashed)
     policy.record(action, for: task.history, mayHaveCrashed: mayHaveCrashed, at: now)
-    return settler.planner.planRun(of: task, after: action)
+    return settler.planRun(of: task, after: action)
   }
 
   /// Begins an attempt, and gives the task to the runner unless the plan ends it without a run.
