@@ -333,6 +333,7 @@ final class Consumer: MonitoredConsumer {
     guard !cloggingTasks.isEmpty else { return }
     guard tasks.count(.running, of: queue) + tasks.count(.prefetched, of: queue) == 0 else { return }
     tasks.exemptFromPrefetch(cloggingTasks)
+    environment.timer.setNeedsAnotherPass()
     try subscription.cancel(on: connection)
   }
 

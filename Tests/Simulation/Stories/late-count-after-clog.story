@@ -1,5 +1,6 @@
-# Unconfirmed copies clog the prefetch of a worker with --also. The worker makes room, but counts its queues only at its next
-# wake-up, which is at the latest the response to its cancel.
+# Unconfirmed copies clog the prefetch of a worker with --also, over a network with latency spikes.
+#
+# The worker used to make room, and to count its queues only at its next wake-up.
 RabbitMQ 4.3.6, latency 0.01-0.1, 1% up to 20, confirms 0.0001-0.01, seed 40007871
 0 queue q classic
 0 queue r classic
