@@ -22,7 +22,6 @@ struct SimulationTests {
     arguments: [
       ("alarm-at-delivery-limit", "is lost"),
       ("copies-arrive-while-closing", "repetitions are explained"),
-      ("late-exit-after-handover", "woken by chance"),
       ("move-to-leaderless-queue", "tasks are moved"),
       ("outage-during-copy-of-running-task", "runs twice"),
       ("overlapping-pauses", "starts a task while"),

@@ -51,11 +51,12 @@ final class DeliveryKeeper {
   ///
   /// After a restart, the next worker would get the task first, and would not know the claim.
   var handoverDeadline: Instant {
-    let openHandovers = handovers.filter { task, _ in
+    let deadlines: [Instant] = handovers.compactMap { task, deadline in
       let listeningTime: Duration = task.queue.listening.totalTime(at: timer.turnTime)
-      return task.claimDigest.flatMap { task.queue.heardClaims.claim(to: $0, at: listeningTime) } != nil
+      let claim = task.claimDigest.flatMap { task.queue.heardClaims.claim(to: $0, at: listeningTime) }
+      return claim.map { min(deadline, timer.turnTime + ($0.expiry - listeningTime)) }
     }
-    return openHandovers.last?.deadline ?? .past
+    return deadlines.max() ?? .past
   }
 
   // MARK: Redeliveries

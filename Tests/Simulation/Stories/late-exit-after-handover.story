@@ -1,5 +1,6 @@
-# A stopping worker has returned a task to its claimant, whose claim then expires. The worker sets no deadline for that
-# expiry, and exits only when its wait for the handover is over.
+# A stopping worker has returned a task to its claimant, whose claim then expires during an outage.
+#
+# The worker used to exit only when its wait for the handover was over.
 RabbitMQ 3.10.8, latency 0.00001-0.00002, confirms 0.0001-0.01, seed 70043037
 0 queue q classic
 0 service worker0: workq work -q q --batch 2 --count 2 -- true
