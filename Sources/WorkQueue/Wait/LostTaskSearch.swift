@@ -160,6 +160,8 @@ package final class LostTaskSearch {
       }
     }
     counter = newCounter
+    // A search that only follows the replies misses a retry that has returned to a worker since that worker's reply.
+    if emptyCountStreak > 0 { try newCounter.searchForQueues() }
     nextStepTime = try newCounter.beginCount(replyTimeout: QueueWorkers.defaultReplyTimeout)
   }
 
