@@ -18,7 +18,7 @@ final class Shutdown {
   }
 
   private static let waitTimeout: Duration = .seconds(5)
-  /// How long a worker that has reached one of its limits waits for confirms; nobody has asked this worker to hurry.
+  /// How long a worker waits for confirms if it has reached one of its limits, or would otherwise lose a task.
   private static let unhurriedConfirmTimeout: Duration = .seconds(30)
 
   private let gracePeriod: Duration?
@@ -78,10 +78,10 @@ final class Shutdown {
   func endGracePeriod() { graceDeadline = .never }
 
   /// Starts the timeout of a wait, unless it is running already.
-  func beginWait(for wait: Wait) {
+  func beginWait(for wait: Wait, mayLoseTask: Bool = false) {
     assert(isUnderway, "only a stopping worker limits these waits")
     guard waitDeadlines[wait] == nil else { return }
-    let isUnhurried = wait == .confirms && reason == .limitReached
+    let isUnhurried = mayLoseTask || (wait == .confirms && reason == .limitReached)
     waitDeadlines[wait] =
       timer.currentTime() + (isUnhurried ? Self.unhurriedConfirmTimeout : Self.waitTimeout)
   }
