@@ -22,6 +22,7 @@ struct SimulationTests {
     arguments: [
       ("alarm-at-delivery-limit", "is lost"),
       ("copies-arrive-while-closing", "repetitions are explained"),
+      ("drain-misses-requested-delay", "leaves a retry"),
       ("move-to-leaderless-queue", "tasks are moved"),
       ("outage-during-copy-of-running-task", "runs twice"),
       ("overlapping-pauses", "starts a task while"),
