@@ -9,6 +9,13 @@ final class Program {
     case ended
   }
 
+  /// A copy of a task that a worker has published to a retry queue.
+  struct Retry {
+    let workQueue: String
+    let publishTime: Time
+    let dueTime: Time
+  }
+
   /// The name of the program in the story.
   let name: String
   let arguments: [String]
@@ -34,6 +41,8 @@ final class Program {
   var publishedCounts: [String: Int] = [:]
   /// The number of messages that were delivered to the program, by queue.
   var deliveredCounts: [String: Int] = [:]
+  /// The last retry that a worker has scheduled for each task, by the task's id.
+  var lastRetries: [Int: Retry] = [:]
   /// The number of tasks that a worker has parked or dropped without running them.
   var unrunTaskCount: Int = 0
   /// For each queue that the program has ceased to consume, the time of its last `basic.cancel` or `basic.get`.

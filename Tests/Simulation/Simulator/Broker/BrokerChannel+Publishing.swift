@@ -120,6 +120,12 @@ extension BrokerChannel {
     connection.program.publishedCounts[key, default: 0] += 1
     countOncePerPublish(of: message)
     for queue in targets { queue.add(queue === firstTarget ? message : message.makeCopy()) }
+    if let task = message.task, key.contains(".retry."),
+      let workQueue = firstTarget.arguments["x-dead-letter-routing-key"]
+    {
+      connection.program.lastRetries[task.id] = Program.Retry(
+        workQueue: workQueue, publishTime: world.now, dueTime: message.expiryTime)
+    }
     confirm(message, tag: tag, after: confirmDelay)
   }
 

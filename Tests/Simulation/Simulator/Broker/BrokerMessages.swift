@@ -133,6 +133,10 @@ final class BrokerConsumer {
     startTime = queue.broker.world.now
   }
 
+  var program: Program { channel.connection.program }
+  /// Whether the client has lost the consumer's connection, which the broker still takes for open.
+  var isCutOff: Bool { channel.connection.unreachableSince != nil && channel.connection.isOpenAtBroker }
+
   /// Whether the queue has removed a consumer that its channel still has.
   var isForgotten: Bool { !queue.consumers.contains { $0 === self } }
 

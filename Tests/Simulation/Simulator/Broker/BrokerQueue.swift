@@ -10,10 +10,20 @@ final class BrokerQueue {
     case channelClosed
   }
 
+  /// The time for which a program has had a consumer of the queue.
+  struct Subscription {
+    let program: ObjectIdentifier
+    let startTime: Time
+    /// This is `never` for a consumer that still exists, and for one that a fault has removed.
+    var endTime: Time = .never
+  }
+
   /// The delivery limit of a quorum queue that was declared without one, from RabbitMQ 4.0 on.
   private static let defaultDeliveryLimit = 20
-  /// How long a quorum queue waits before it tries again to dead-letter a message.
+  /// How long a quorum queue waits before it tries again to dead-letter a message to a missing or leaderless queue.
   private static let deadLetterRetryInterval = Time.seconds(10)
+  /// The same for a message that a full queue has refused, which is `dead_letter_worker_publisher_confirm_timeout`.
+  private static let hiddenRetryInterval: Time = .seconds(180)
 
   let name: String
   let arguments: [String: String]
@@ -26,11 +36,13 @@ final class BrokerQueue {
   private var requeuedCount = 0
   /// The rejected messages that wait for a delayed retry by the broker.
   private(set) var delayed: [QueuedMessage] = []
+  /// The expired messages that a full queue has refused, which no count includes.
+  private(set) var hidden: [QueuedMessage] = []
   /// The unacked deliveries by the sequence numbers of their messages.
   private(set) var unacked: [Int: UnackedDelivery] = [:]
   private(set) var consumers: [BrokerConsumer] = []
-  /// For each program, when its last consumer of this queue ended.
-  private(set) var lastConsumerEndTimes: [ObjectIdentifier: Time] = [:]
+  /// All consumers that the queue has had, in the order of their starts.
+  private(set) var subscriptions: [Subscription] = []
   private var addedCount = 0
   /// The number of enqueues and deliveries so far, from which `SourceQueue` tells whether others used the queue.
   private(set) var useCount = 0
@@ -100,8 +112,10 @@ final class BrokerQueue {
     return isQuorum ? ready.count > limit : ready.count >= limit
   }
 
-  /// Whether the queue has no ready task, and no delayed or unacked message.
-  var isDrained: Bool { !ready.contains { $0.task != nil } && delayed.isEmpty && unacked.isEmpty }
+  /// Whether the queue has no ready task, and no delayed, hidden or unacked message.
+  var isDrained: Bool {
+    !ready.contains { $0.task != nil } && delayed.isEmpty && hidden.isEmpty && unacked.isEmpty
+  }
 
   /// Returns whether the queue is exclusive to another connection.
   func isLocked(against connection: BrokerConnection) -> Bool { owner != nil && owner !== connection }
@@ -189,6 +203,12 @@ final class BrokerQueue {
         }
         continue
       }
+      if isQuorum, broker.queues[key]?.refusesMessages == true {
+        hidden.append(takeFirst())
+        broker.world.log("\(key) is full, so \(name) hides task \(first)")
+        scheduleReturn(ofHidden: first, to: key)
+        continue
+      }
       guard let target = broker.queues[key], target.hasLeader, !target.refusesMessages else {
         // A quorum queue dead-letters at least once, so it keeps the message until the target can accept it.
         guard isQuorum else {
@@ -200,10 +220,25 @@ final class BrokerQueue {
         return
       }
       takeFirst()
-      broker.world.log("task \(first) returns from \(name)")
-      target.add(deadLetteredCopy(of: first, exchange: exchange, routingKey: key))
-      first.task?.recordRemoval(.moved)
+      deadLetter(first, to: target)
     }
+  }
+
+  private func scheduleReturn(ofHidden message: QueuedMessage, to key: String) {
+    broker.world.schedule(after: Self.hiddenRetryInterval) { [self] in
+      guard !isDeleted else { return }
+      guard let target = broker.queues[key], target.hasLeader, !target.refusesMessages else {
+        return scheduleReturn(ofHidden: message, to: key)
+      }
+      hidden.removeAll { $0 === message }
+      deadLetter(message, to: target)
+    }
+  }
+
+  private func deadLetter(_ message: QueuedMessage, to target: BrokerQueue) {
+    broker.world.log("task \(message) returns from \(name)")
+    target.add(deadLetteredCopy(of: message, exchange: "", routingKey: target.name))
+    message.task?.recordRemoval(.moved)
   }
 
   private func deadLetteredCopy(of message: QueuedMessage, exchange: String, routingKey: String)
@@ -224,12 +259,17 @@ final class BrokerQueue {
 
   func consume(_ consumer: BrokerConsumer) {
     consumers.append(consumer)
+    subscriptions.append(
+      Subscription(program: ObjectIdentifier(consumer.program), startTime: consumer.startTime))
     deliver()
   }
 
   func remove(_ consumer: BrokerConsumer) {
     consumers.removeAll { $0 === consumer }
-    lastConsumerEndTimes[ObjectIdentifier(consumer.channel.connection.program)] = broker.world.now
+    let index: Int? = subscriptions.lastIndex {
+      $0.program == ObjectIdentifier(consumer.program) && $0.startTime == consumer.startTime
+    }
+    if let index { subscriptions[index].endTime = broker.world.now }
   }
 
   /// The consumers that `queue.declare-ok` counts; a quorum queue includes cancelled ones with unsettled deliveries.
@@ -488,9 +528,12 @@ final class BrokerQueue {
 
   func delete() {
     isDeleted = true
-    for message in ready + delayed + unacked.values.map(\.message) { message.task?.recordRemoval(.deleted) }
+    for message in ready + delayed + hidden + unacked.values.map(\.message) {
+      message.task?.recordRemoval(.deleted)
+    }
     ready = []
     delayed = []
+    hidden = []
     requeuedCount = 0
     unacked = [:]
     cancelConsumers()

@@ -6,24 +6,57 @@ extension Checks {
   private static let maxTimeOfLateTask: Time = .seconds(1)
   /// How long a drain may take from its last look at a queue to its exit.
   private static let maxTimeAfterLastPoll: Time = .seconds(3)
+  /// A drain must have counted another consumer that was there for longer than this.
+  private static let maxTimeOfUncountedConsumer: Time = .seconds(2)
+  /// How much later than the broker a worker may take its retry for due, because it counts from the confirm.
+  private static let maxDelayOfDueTime: Time = .seconds(2)
 
   /// Returns the exit codes of a worker that has no failed tasks; call this at the worker's exit.
   func exitCodesWithoutFailures(of run: Player.ProgramRun) -> Set<Int32> {
     let program = run.program
     guard program.has("--drain") else { return [ExitCode.ok] }
     if mayHaveGivenUpOnReader(program) { return [ExitCode.ok, ExitCode.temporaryFailure] }
-    guard !program.has("--wait-for-retries") else { return [ExitCode.ok] }
+    let mayMissRetry: Bool = unreturnedRetries(of: program).contains { mayCountAsLeft($0, by: program) }
+    guard !program.has("--wait-for-retries") else {
+      return mayMissRetry ? [ExitCode.ok, ExitCode.temporaryFailure] : [ExitCode.ok]
+    }
     let endsOnEmptyQueue = !program.has("--count", "--max-time", "--max-failures")
     let duty = retryDuty(of: program)
     if endsOnEmptyQueue, scheduledRetryCount(of: program) > 0 || duty == .certain {
       return [ExitCode.temporaryFailure]
     }
-    // A worker does not learn that another worker has run its retry.
-    let hasUnfinishedTask = player.ledger.inOrder.contains { task in
-      task.runs.last { $0.program === program }.map { $0.result != .succeeded && $0.result != .parked }
-        ?? false
+    // A worker does not learn that another worker has run a task that it has left to the broker.
+    let mayMissBrokerRetry: Bool =
+      program.has("--retry-by")
+      && player.ledger.inOrder.contains { task in
+        task.runs.last { $0.program === program }.map { $0.result != .succeeded && $0.result != .parked }
+          ?? false
+      }
+    return mayMissRetry || mayMissBrokerRetry || duty != .none
+      ? [ExitCode.ok, ExitCode.temporaryFailure] : [ExitCode.ok]
+  }
+
+  /// Returns the retries that a worker has scheduled, and has not started since.
+  private func unreturnedRetries(of program: Program) -> [Program.Retry] {
+    program.lastRetries.filter { id, retry in
+      player.ledger.tasks[id]?.runs.contains { $0.program === program && $0.startTime > retry.publishTime }
+        != true
+    }.map(\.value)
+  }
+
+  /// Returns whether a drain may take its own retry for left work, although another worker may have run that retry.
+  ///
+  /// It may if the retry is not due yet, or if the drain need not have counted any other consumer.
+  private func mayCountAsLeft(_ retry: Program.Retry, by program: Program) -> Bool {
+    let pollTime: Time = program.lastPollTimes[retry.workQueue] ?? world.now
+    if retry.dueTime + Self.maxDelayOfDueTime > pollTime, !program.has("--wait-for-retries") { return true }
+    let subscriptions = player.broker.queues[retry.workQueue]?.subscriptions ?? []
+    let startTime: Time =
+      subscriptions.first { $0.program == ObjectIdentifier(program) }?.startTime ?? pollTime
+    return !subscriptions.contains {
+      $0.program != ObjectIdentifier(program)
+        && min($0.endTime, pollTime) - max($0.startTime, startTime) > Self.maxTimeOfUncountedConsumer
     }
-    return hasUnfinishedTask || duty != .none ? [ExitCode.ok, ExitCode.temporaryFailure] : [ExitCode.ok]
   }
 
   /// Whether a drain answers for retries, whoever has scheduled them, because their queue has no other consumer.
@@ -43,17 +76,22 @@ extension Checks {
       guard mayHaveRetry, !queue.consumers.contains(where: { $0.startTime < cancelTime }) else {
         return .none
       }
-      let hasOldRetry = retryQueues.flatMap(\.ready).contains {
-        $0.waitingSince + Self.maxTimeOfLateTask < min(cancelTime, program.lastListReadTime ?? cancelTime)
-      }
       let mayHaveConsumer =
         !queue.reportedConsumers.isEmpty || queue.lastRemovalTime > cancelTime
-        || queue.lastConsumerEndTimes.contains {
-          $0.key != ObjectIdentifier(program) && $0.value >= cancelTime
+        || queue.subscriptions.contains {
+          $0.program != ObjectIdentifier(program) && $0.endTime >= cancelTime
         }
-      return hasOldRetry && !mayHaveConsumer ? .certain : .possible
+      return hasOldRetry(of: queue, for: program, cancelTime: cancelTime) && !mayHaveConsumer
+        ? .certain : .possible
     }
     return duties.max() ?? .none
+  }
+
+  /// Returns whether a retry has been waiting since well before a drain's last look for retries.
+  private func hasOldRetry(of queue: BrokerQueue, for program: Program, cancelTime: Time) -> Bool {
+    retryQueues(of: queue).flatMap(\.ready).contains {
+      $0.waitingSince + Self.maxTimeOfLateTask < min(cancelTime, program.lastListReadTime ?? cancelTime)
+    }
   }
 
   private func retryQueues(of queue: BrokerQueue) -> [BrokerQueue] {
@@ -84,6 +122,51 @@ extension Checks {
     let mayExitEarly = isCutShort || mayCancel || run.exitsByItself || program.has("--max-failures")
     if taskCount > limit || (taskCount < limit && !mayExitEarly) {
       world.reportViolation("\(program.name) ends after \(taskCount) tasks with a --count of \(limit)")
+    }
+  }
+
+  /// Checks, also in a story with faults, that a drain does not exit with 0 beside work that no other consumer explains.
+  ///
+  /// This applies to each queue of which the drain has been the only consumer since its start.
+  func checkLoneDrain(_ program: Program) {
+    guard program.has("--drain"), program.hasSucceeded,
+      !program.has("--count", "--idle-timeout", "--max-time")
+    else { return }
+    for queue in player.broker.queuesInOrder where program.consumes(queue) {
+      guard isOnlyConsumer(program, of: queue) else { continue }
+      checkCutConsumers(of: program, in: queue)
+      let hiddenCount: Int = retryQueues(of: queue).flatMap(\.hidden).count {
+        $0.task?.runs.last?.program === program
+      }
+      if hiddenCount > 0 {
+        world.reportViolation("\(program.name) ends, and \(hiddenCount) of its retries are hidden")
+      }
+    }
+  }
+
+  private func isOnlyConsumer(_ program: Program, of queue: BrokerQueue) -> Bool {
+    let endedPrograms: [ObjectIdentifier] = player.programs.map(\.program)
+      .filter { $0.endTime < program.startTime }.map(ObjectIdentifier.init)
+    let others = queue.subscriptions.filter { $0.program != ObjectIdentifier(program) }
+    return others.allSatisfy { $0.endTime < program.startTime && endedPrograms.contains($0.program) }
+      && queue.reportedConsumers.allSatisfy { $0.program === program }
+  }
+
+  /// Checks that a drain leaves no task and no retry to a consumer on one of its own lost connections.
+  ///
+  /// A classic queue does not count a consumer that was cancelled before the cut, so no drain can know of its tasks.
+  private func checkCutConsumers(of program: Program, in queue: BrokerQueue) {
+    let cutConsumers: [BrokerConsumer] = queue.reportedConsumers.filter(\.isCutOff)
+    let heldCount: Int = queue.unacked.values.count { delivery in
+      cutConsumers.contains { $0 === delivery.consumer }
+    }
+    if heldCount > 0 {
+      world.reportViolation("\(program.name) ends, and its old connection holds \(heldCount) tasks")
+    }
+    // Without a `basic.cancel` on a later connection, the cut has come after the drain's decision.
+    guard !cutConsumers.isEmpty, let cancelTime = program.lastPollTimes[queue.name] else { return }
+    if hasOldRetry(of: queue, for: program, cancelTime: cancelTime) {
+      world.reportViolation("\(program.name) ends, and leaves a retry to its old connection")
     }
   }
 

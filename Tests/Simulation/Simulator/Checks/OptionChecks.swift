@@ -102,6 +102,7 @@ extension Checks {
     }
     if program.subcommand == "wait" { checkWait(run) }
     if program.awaitsCompletions { checkWaitingPublisher(run) }
+    if run.isWorker { checkLoneDrain(program) }
     guard run.isWorker, !player.hasFaults, !program.wasKilled else { return }
     run.exitCodesWithoutFailures = exitCodesWithoutFailures(of: run)
     checkDrain(run)
