@@ -31,7 +31,7 @@ extension RandomStory {
   private var failedQueues: [String] { queues.map { "\($0).failed" } }
 
   /// Returns whether a work queue refuses tasks at a length limit; any other work queue drops its oldest task by design.
-  private func isDefaultQueue(_ name: String) -> Bool {
+  func isDefaultQueue(_ name: String) -> Bool {
     guard !story.conditions.version.hasPrefix("3.") else { return false }
     return !story.events.contains {
       if case .queue(name, let type) = $0.action { type != "default" } else { false }

@@ -60,6 +60,7 @@ struct RandomStory {
     }
     generator.addFaults(hittingAllPrograms: isScenario)
     generator.addPolicies(limitingLengths: !isScenario)
+    generator.addFaultsOfDrains(limitingLengths: !isScenario)
     generator.story.events = generator.story.events.enumerated()
       .sorted { ($0.element.time, $0.offset) < ($1.element.time, $1.offset) }.map(\.element)
     return generator.story
@@ -271,6 +272,23 @@ struct RandomStory {
         let tasks = Story.Tasks(first: nextTaskID, last: nextTaskID + 9, behaviour: makeBehaviour())
         add(start + nextDuration(0.1, 10), .tasks(tasks, queue: queue))
         nextTaskID += tasks.count
+      }
+    }
+  }
+
+  /// Adds faults that hide work from a drain, which runs too briefly to meet many of the other faults.
+  private mutating func addFaultsOfDrains(limitingLengths: Bool) {
+    for event in story.events {
+      guard case .run(let name, _, let arguments, _) = event.action, arguments.contains("--drain") else {
+        continue
+      }
+      if random.roll(0.2) {
+        // The longest of these delays outlast a drain's wait for its old connection.
+        let delay: Time = random.pick([.zero, nextDuration(1, 100), nextDuration(200, 400)])
+        add(event.time + nextDuration(0.01, 30), .cutConnections(name, noticedAfter: delay))
+      }
+      if limitingLengths, isDefaultQueue("q"), random.roll(0.2) {
+        add(event.time, .limitLength("q", limit: 0, duration: nextDuration(10, 900)))
       }
     }
   }
