@@ -1,0 +1,8 @@
+# With --fail-on-retry, a retry that the broker hides beside a full work queue is a failure.
+RabbitMQ 4.0.5
+0 queue q default
+0 policy for q: max-length 5 for 1000
+4 tasks 0-0 for q: 0.1 fails=1
+4 tasks 1-30 for q: 1
+5 run worker: workq work -q q --drain --fail-on-retry --retry-delay 10s -- true
+45 worker has ended with 1
