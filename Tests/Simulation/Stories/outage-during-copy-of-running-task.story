@@ -1,4 +1,6 @@
-# An alarm blocks the copy of a task that runs through its fourth outage, so the worker starts the redelivery beside that run.
+# An alarm blocks the copy of a task that runs through its fourth outage, and the redelivery returns to that run.
+#
+# The worker used to start the redelivery beside the run.
 RabbitMQ 4.3.6, latency 0.01-0.1, confirms 0.0001-0.01, seed 229236501
 0 service worker0: workq work -q q --resident --window 2 -- true
 0 service worker1: workq work -q q -- true
