@@ -134,9 +134,9 @@ import Testing
     try expectWaiting(in: otherQueue, equals: 1)
   }
 
-  /// With `--count 4`, the drain ends first, and has seen the empty queue itself.
-  @Test(arguments: [("3", 1), ("4", 0)] as [(String, Int32)])
-  func `a count that fails leaves the doubt only after a limit`(count: String, status: Int32) throws {
+  /// With `--count 4`, the drain ends first, and gets no connection for its counts, even in place of its own.
+  @Test(.slow, arguments: [("3", 1), ("4", 75)] as [(String, Int32)])
+  func `a count that fails is no success, and leaves the doubt only after a limit`(count: String, status: Int32) throws {
     let user = freshQueue("user")
     try Broker.shared.addUser(user, password: "secret")
     defer { try? Broker.shared.deleteUser(user) }
