@@ -34,10 +34,10 @@ extension HiddenRetries {
       + "waiting up to \(duration.formatted)"
   }
 
-  /// Says that retries of a drain have not come back, and names the usual cause.
+  /// Says that retries of a drain have not come back, and names the usual causes.
   static func phrase(forMissing count: Int) -> String {
     "\(NumberFormat.taskCount(count)) failed, and \(count == 1 ? "its retry has" : "their retries have") not come back: "
-      + "RabbitMQ hides a retry for minutes if its queue was full when it was due"
+      + "RabbitMQ hides a retry for minutes if it meets a full queue, but an uncounted worker may also have run it"
   }
 }
 

@@ -152,7 +152,8 @@ struct RunVerdict {
       return nil
     }
     let remedy: String =
-      limits.waitsForRetries ? " (try again later, unless it was purged or has expired)" : retryRemedy
+      limits.waitsForRetries
+      ? " (try again later; a retry that was purged or has expired is gone)" : retryRemedy
     return Failure(
       settings.work.failsOnRetry ? .tasksFailed : .temporaryFailure,
       message: HiddenRetries.phrase(forMissing: findings.missingRetryCount) + remedy)

@@ -81,7 +81,7 @@ import Testing
     ("--drain", [.missingRetry, .emptyQueues], 75, "its retry has not come back"),
     ("--drain --fail-on-retry", [.missingRetry, .emptyQueues], 1, "its retry has not come back"),
     ("--drain --idle-timeout 1s", [.missingRetry, .idleTimeout], 75, "its retry has not come back"),
-    (waiting, [.missingRetry, .emptyQueues], 75, "unless it was purged or has expired"),
+    (waiting, [.missingRetry, .emptyQueues], 75, "was purged or has expired"),
     ("\(waiting) --idle-timeout 1s", [.missingRetry, .idleTimeout], 0, "its retry has not come back"),
     ("\(waiting) --max-time 1s", [.missingRetry, .timeUp], 0, "its retry has not come back"),
     ("\(waiting) --max-time 1s --fail-on-retry", [.missingRetry, .timeUp], 1, "its retry has not come back"),

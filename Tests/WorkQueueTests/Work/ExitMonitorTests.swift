@@ -271,6 +271,15 @@ import Testing
     #expect(scene.evaluate(after: .seconds(1)) == .countTimedOut(.oldConnection(queue: "q")))
   }
 
+  @Test func `a trickle of tasks does not prolong the wait for an old connection`() throws {
+    let scene = try makeDrainBesideOldConnection()
+    scene.evaluate(after: .seconds(170))
+    scene.worker.deliver("no dots")
+    scene.evaluate()
+    try expect(scene.count(ready: 0, consumers: 2), equals: .keepRunning)
+    #expect(scene.evaluate(after: .seconds(10)) == .countTimedOut(.oldConnection(queue: "q")))
+  }
+
   @Test func `a drain counts anew when its old connection is gone`() throws {
     let scene = try makeDrainBesideOldConnection()
     scene.consumer.queue.census = ConsumerCensus()

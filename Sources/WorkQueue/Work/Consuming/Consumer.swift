@@ -538,7 +538,8 @@ final class Consumer: MonitoredConsumer {
     queue.census.record(status, ownConsumers: subscription.countedSubscriptions)
     let options: Worker.Options = environment.options
     guard options.rate != nil || environment.hasMultipleQueues, options.prefetch > 0 else { return }
-    queue.census.recordBacklog(status, tolerance: 2 * Int(options.prefetch))
+    let tolerance: Int = subscription.wasThroughoutCount(.inactive) ? 0 : Int(options.prefetch)
+    queue.census.recordBacklog(status, tolerance: tolerance)
   }
 
   func verifyEmptyStatus() {

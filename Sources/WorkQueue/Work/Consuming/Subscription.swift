@@ -28,8 +28,8 @@ struct Subscription {
   private(set) var count: Int = 0
   /// The number of the oldest subscription that the queue may count; a quorum queue counts a cancelled one with unacked tasks.
   private var oldestCountedNumber: Int = 1
-  /// The number of the subscription that was active at `beginCount()`, if one was.
-  private var numberAtCount: Int?
+  /// The state and the number of subscriptions at `beginCount()`.
+  private var atCount: (state: State, count: Int) = (.inactive, 0)
 
   init(queue: String, baseTag: String, priority: Int32) {
     self.queue = queue
@@ -44,7 +44,7 @@ struct Subscription {
   }
   /// How many of this consumer's subscriptions the response to the last passive declare can include.
   var countedSubscriptions: ClosedRange<Int> {
-    (state == .active && numberAtCount == count ? 1 : 0)...(count + 1 - oldestCountedNumber)
+    (wasThroughoutCount(.active) ? 1 : 0)...(count + 1 - oldestCountedNumber)
   }
   private var consumerTag: String { count == 1 ? baseTag : "\(baseTag)-\(count)" }
 
@@ -78,8 +78,11 @@ struct Subscription {
     try connection?.cancel(consumerTag: consumerTag)
   }
 
+  /// Returns whether the subscription has been in a state ever since the last passive declare was sent.
+  func wasThroughoutCount(_ expected: State) -> Bool { state == expected && atCount == (state, count) }
+
   /// Records that a passive declare is sent.
-  mutating func beginCount() { numberAtCount = state == .active ? count : nil }
+  mutating func beginCount() { atCount = (state, count) }
 
   /// Records that the queue has applied all acks, and that this subscription has delivered the oldest unacked task.
   mutating func recordAppliedAcks(oldestUnacked number: Int?) {

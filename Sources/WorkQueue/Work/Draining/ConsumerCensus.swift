@@ -19,8 +19,9 @@ struct ConsumerCensus {
   private(set) var company: Company = .nobody
   /// Whether no count of this run has shown another consumer.
   private(set) var hasBeenAlone: Bool = true
+  private(set) var disconnectCount: Int = 0
   private var receivedCount: Int = 0
-  /// The highest sum of the ready tasks and `receivedCount` on the current connection.
+  /// The highest certain sum of the ready tasks and `receivedCount` on the current connection.
   private var peakTaskCount: Int = 0
 
   /// The time between two counts; a drain that has company only needs to notice when it is left alone.
@@ -41,17 +42,18 @@ struct ConsumerCensus {
 
   /// Takes tasks that have left the queue without coming here for the work of another worker.
   ///
-  /// Workers with `--rate` or `--also` subscribe only for moments, so a count seldom shows them. `tolerance` allows for the
-  /// deliveries that are on their way to this worker.
+  /// Workers with `--rate` or `--also` subscribe only for moments, so a count seldom shows them. `tolerance` is the number
+  /// of deliveries that may have been on their way to this worker during the count.
   mutating func recordBacklog(_ status: Queue.Status, tolerance: Int) {
     guard !status.mayBeFalselyEmpty, company != .oldConnection else { return }
     let taskCount: Int = Int(status.readyCount) + receivedCount
-    peakTaskCount = max(peakTaskCount, taskCount)
-    if peakTaskCount - taskCount > tolerance { hasBeenAlone = false }
+    peakTaskCount = max(peakTaskCount, taskCount - tolerance)
+    if taskCount + tolerance < peakTaskCount { hasBeenAlone = false }
   }
 
   /// Records the loss of a connection, which the broker `mayNotHaveNoticed`.
   mutating func recordDisconnect(mayNotHaveNoticed: Bool) {
+    disconnectCount += 1
     peakTaskCount = 0
     if mayNotHaveNoticed, company == .nobody { company = .oldConnection }
   }

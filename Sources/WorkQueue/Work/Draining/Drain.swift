@@ -46,17 +46,16 @@ final class Drain<Source: MonitoredConsumer> {
     case sent
   }
 
-  private enum Wait: Hashable {
-    case oldConnection(queue: String)
-    case missingRetries
-    case retriesOfOtherRuns(queue: String)
+  /// What a drain that is alone has left with the broker; with other numbers, it is a new wait.
+  private enum Wait: Equatable {
+    case oldConnection(queue: String, disconnectCount: Int)
+    case missingRetries(count: Int)
   }
 
   /// The phases in their order; any sign of a task leads back to the first one.
   private enum Phase {
     case awaitingFirstZero(Count)
-    case awaitingOldConnection(queue: String, until: Instant)
-    case awaitingMissingRetries(until: Instant)
+    case waiting(Wait, until: Instant)
     case searchingForReaders
     /// The families have the retry queues that the search has found; nil if it got no connection.
     case awaitingFinalZero(Count, families: [QueueFamily]?)
@@ -83,8 +82,10 @@ final class Drain<Source: MonitoredConsumer> {
   private var doubtCount: Int = 0
   /// When a reader or a retry queue may last have returned tasks, from which time `--idle-timeout` counts anew.
   private(set) var lastSignOfTasks: Instant = .past
-  /// The waits that the drain has reported; a trickle of tasks would make it report them again and again.
-  private var announcedWaits: Set<Wait> = []
+  /// The wait that a task has interrupted, which a trickle of tasks must not prolong for ever.
+  private var interruptedWait: (wait: Wait, remainingTime: Duration)?
+  /// The queues for whose retries of other runs the drain has said that it waits.
+  private var announcedQueues: Set<String> = []
 
   init(
     consumers: [Source], counter: any FamilyCounter, limits: RunLimits, tasks: TaskTable, timer: LoopTimer,
@@ -103,7 +104,7 @@ final class Drain<Source: MonitoredConsumer> {
   /// Whether the worker should subscribe to its queues.
   var wantsTasks: Bool {
     switch phase {
-    case .awaitingFirstZero, .awaitingOldConnection, .awaitingMissingRetries, .searchingForReaders: true
+    case .awaitingFirstZero, .waiting, .searchingForReaders: true
     case .awaitingFinalZero: false
     case .checkingRetries(let check): check.isWaiting && !check.isOffline
     }
@@ -112,7 +113,7 @@ final class Drain<Source: MonitoredConsumer> {
   /// Whether `--idle-timeout` may end the run, which it must not while the drain is deciding on its exit code.
   var obeysIdleTimeout: Bool {
     switch phase {
-    case .awaitingFirstZero, .awaitingOldConnection, .awaitingMissingRetries: true
+    case .awaitingFirstZero, .waiting: true
     case .searchingForReaders, .awaitingFinalZero: false
     case .checkingRetries(let check): check.isWaiting
     }
@@ -139,14 +140,7 @@ final class Drain<Source: MonitoredConsumer> {
   func advance(in situation: Situation) -> Outcome {
     switch phase {
     case .awaitingFirstZero, .awaitingFinalZero: advanceCount(in: situation)
-    case .awaitingOldConnection(let queue, let deadline):
-      wait(
-        while: queueWithOldConnection == queue, until: deadline,
-        otherwise: .timedOut(.oldConnection(queue: queue)))
-    case .awaitingMissingRetries(let deadline):
-      wait(
-        while: countMissingRetries(in: situation.retries, at: timer.turnTime) > 0, until: deadline,
-        otherwise: .finished)
+    case .waiting(let wait, let deadline): advance(wait, until: deadline, retries: situation.retries)
     case .searchingForReaders: advanceSearch(in: situation)
     case .checkingRetries(let check): advance(check)
     }
@@ -155,6 +149,7 @@ final class Drain<Source: MonitoredConsumer> {
   /// Returns to the first step, and gives up what the later phases have found out.
   private func beginAnew(countingAt time: Instant) {
     if case .awaitingFirstZero = phase { return setCount(.due(at: time)) }
+    if case .waiting(let wait, let deadline) = phase { interruptedWait = (wait, deadline - timer.turnTime) }
     counter.reset()
     lastSignOfTasks = timer.turnTime
     enter(.awaitingFirstZero(.due(at: time)))
@@ -165,17 +160,12 @@ final class Drain<Source: MonitoredConsumer> {
     timer.setNeedsAnotherPass()
   }
 
-  private func announce(_ wait: Wait, by event: WorkerEvent) {
-    let isNews: Bool = announcedWaits.insert(wait).inserted
-    if isNews { report(event) }
-  }
-
   // MARK: The two counts
 
   private var count: Count {
     switch phase {
     case .awaitingFirstZero(let count), .awaitingFinalZero(let count, _): count
-    case .awaitingOldConnection, .awaitingMissingRetries, .searchingForReaders, .checkingRetries:
+    case .waiting, .searchingForReaders, .checkingRetries:
       preconditionFailure("only the two steps have a count")
     }
   }
@@ -257,39 +247,49 @@ final class Drain<Source: MonitoredConsumer> {
 
   // MARK: What a drain that is alone has left with the broker
 
-  private var queueWithOldConnection: String? {
-    consumers.first { $0.queue.census.company == .oldConnection }?.queue.name
-  }
-
   /// Returns the number of this worker's due retries that have not come back, although no other worker can have got them.
   func countMissingRetries(in retries: RetryCalendar, at time: Instant) -> Int {
     let dueCounts: [String: Int] = retries.countsByQueue(dueBy: time)
     return consumers.map(\.queue).filter(\.census.hasBeenAlone).reduce(0) { $0 + (dueCounts[$1.name] ?? 0) }
   }
 
-  private func finishFirstStep(retries: RetryCalendar) {
+  /// Returns what the drain must wait for; the consumers' own counts keep the census up to date meanwhile.
+  private func neededWait(retries: RetryCalendar) -> Wait? {
+    if let queue = consumers.map(\.queue).first(where: { $0.census.company == .oldConnection }) {
+      return .oldConnection(queue: queue.name, disconnectCount: queue.census.disconnectCount)
+    }
     let missingCount: Int = limits.waitsForRetries ? countMissingRetries(in: retries, at: timer.turnTime) : 0
-    if let queue = queueWithOldConnection {
-      announce(.oldConnection(queue: queue), by: .awaitingOldConnection(queue: queue))
-      enter(.awaitingOldConnection(queue: queue, until: timer.turnTime + DrainObstacle.oldConnectionTimeout))
-    } else if missingCount > 0 {
-      announce(.missingRetries, by: .awaitingMissingRetries(count: missingCount))
-      enter(.awaitingMissingRetries(until: timer.turnTime + HiddenRetries.maxDurationAtFullQueue))
-    } else {
+    return missingCount > 0 ? .missingRetries(count: missingCount) : nil
+  }
+
+  private func finishFirstStep(retries: RetryCalendar) {
+    let lastWait = interruptedWait.take()
+    switch neededWait(retries: retries) {
+    case nil:
       counter.beginSearch(isOffline: false)
       enter(.searchingForReaders)
+    case let wait? where wait == lastWait?.wait:
+      enter(.waiting(wait, until: timer.turnTime + (lastWait?.remainingTime ?? .zero)))
+    case .oldConnection(let queue, let count):
+      report(.awaitingOldConnection(queue: queue))
+      let wait: Wait = .oldConnection(queue: queue, disconnectCount: count)
+      enter(.waiting(wait, until: timer.turnTime + DrainObstacle.oldConnectionTimeout))
+    case .missingRetries(let count):
+      report(.awaitingMissingRetries(count: count))
+      enter(
+        .waiting(.missingRetries(count: count), until: timer.turnTime + HiddenRetries.maxDurationAtFullQueue))
     }
   }
 
-  /// Begins anew when the reason for a wait is gone; the consumers' own counts keep the census up to date meanwhile.
-  private func wait(while hasReason: Bool, until deadline: Instant, otherwise outcomeAtDeadline: Outcome)
-    -> Outcome
-  {
-    guard hasReason else {
+  private func advance(_ wait: Wait, until deadline: Instant, retries: RetryCalendar) -> Outcome {
+    guard neededWait(retries: retries) == wait else {
       beginAnew(countingAt: timer.turnTime)
       return .keepRunning
     }
-    return timer.isDueOrSchedule(deadline) ? outcomeAtDeadline : .keepRunning
+    guard timer.isDueOrSchedule(deadline) else { return .keepRunning }
+    return if case .oldConnection(let queue, _) = wait { .timedOut(.oldConnection(queue: queue)) } else {
+      .finished
+    }
   }
 
   // MARK: Readers, and the retries of other runs
@@ -336,9 +336,8 @@ final class Drain<Source: MonitoredConsumer> {
   private func beginWaiting(for check: RetryCheck) {
     enter(.checkingRetries(check))
     for retries in check.retries where !retries.hasOtherConsumer {
-      announce(
-        .retriesOfOtherRuns(queue: retries.queue),
-        by: .awaitingRetries(queue: retries.queue, count: retries.count))
+      let isNews: Bool = announcedQueues.insert(retries.queue).inserted
+      if isNews { report(.awaitingRetries(queue: retries.queue, count: retries.count)) }
     }
   }
 

@@ -24,7 +24,7 @@ struct RetryCalendar {
   private var dueTimesByKey: [Key: [Instant]] = [:]
   private var count: Int = 0
   /// The retries that have started here while copies were unconfirmed; a short delay can end before the confirm arrives.
-  private var earlyReturns: Set<Key> = []
+  private var earlyReturnCounts: [Key: Int] = [:]
   /// The due time that the last outage has given to its retries, which a further outage postpones again.
   private var postponedDueTime: Instant = .past
   /// When there are more retries than this, those that are no longer expected are removed.
@@ -36,8 +36,10 @@ struct RetryCalendar {
   /// Records that the broker has confirmed a copy that returns to a work queue after `delay`.
   mutating func add(_ copy: Message, of workQueue: String, after delay: Duration, from now: Instant = .now) {
     let key: Key = Key(workQueue: workQueue, copyHash: copy.copyHash)
-    let hasReturned: Bool = earlyReturns.remove(key) != nil
-    guard !hasReturned else { return }
+    if let returnCount = earlyReturnCounts[key] {
+      earlyReturnCounts[key] = returnCount > 1 ? returnCount - 1 : nil
+      return
+    }
     dueTimesByKey[key, default: []].append(now + delay)
     count += 1
     if count > pruneThreshold, !keepsOverdueRetries { prune(at: now) }
@@ -57,13 +59,13 @@ struct RetryCalendar {
     _ startingTask: @autoclosure () -> Message, of workQueue: @autoclosure () -> String,
     hasUnconfirmedCopies: Bool = false
   ) {
-    if !hasUnconfirmedCopies, !earlyReturns.isEmpty { earlyReturns = [] }
+    if !hasUnconfirmedCopies, !earlyReturnCounts.isEmpty { earlyReturnCounts = [:] }
     guard count > 0 || hasUnconfirmedCopies else { return }
     let message = startingTask()
     guard message.properties.headers?[TaskHeaders.attempts] != nil else { return }
     let key = Key(workQueue: workQueue(), copyHash: message.copyHash)
     guard var dueTimes = dueTimesByKey[key] else {
-      if hasUnconfirmedCopies { earlyReturns.insert(key) }
+      if hasUnconfirmedCopies { earlyReturnCounts[key, default: 0] += 1 }
       return
     }
     dueTimes.removeFirst()

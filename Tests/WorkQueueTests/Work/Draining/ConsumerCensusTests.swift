@@ -53,9 +53,9 @@ import Testing
     readyCount: UInt32, hasBeenAlone: Bool
   ) {
     var census = ConsumerCensus()
-    census.recordBacklog(Queue.Status(name: "q", readyCount: 100, consumerCount: 0), tolerance: 2)
+    census.recordBacklog(Queue.Status(name: "q", readyCount: 100, consumerCount: 0), tolerance: 1)
     for _ in 1...10 { census.recordDelivery() }
-    census.recordBacklog(Queue.Status(name: "q", readyCount: readyCount, consumerCount: 0), tolerance: 2)
+    census.recordBacklog(Queue.Status(name: "q", readyCount: readyCount, consumerCount: 0), tolerance: 1)
     #expect(census.hasBeenAlone == hasBeenAlone)
   }
 }

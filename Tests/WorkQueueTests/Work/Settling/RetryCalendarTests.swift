@@ -28,11 +28,11 @@ import Testing
     #expect(calendar.scheduledCount() == 1)
   }
 
-  @Test func `does not expect a retry that has come back before its confirm`() {
+  @Test func `does not expect the retries that have come back before their confirms`() {
     var calendar = RetryCalendar()
-    calendar.remove(failed("a", attempts: 1), of: "q", hasUnconfirmedCopies: true)
-    calendar.add(failed("a", attempts: 1), of: "q", after: .zero)
-    #expect(calendar.isEmpty)
+    for _ in 1...2 { calendar.remove(failed("a", attempts: 1), of: "q", hasUnconfirmedCopies: true) }
+    for _ in 1...3 { calendar.add(failed("a", attempts: 1), of: "q", after: .zero) }
+    #expect(calendar.scheduledCount(after: .past) == 1)
   }
 
   @Test(arguments: [true, false]) func `forgets many overdue retries unless it must keep them`(keeps: Bool) {
