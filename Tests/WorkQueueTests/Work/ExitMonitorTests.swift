@@ -276,6 +276,7 @@ import Testing
     scene.evaluate(after: .seconds(170))
     scene.worker.deliver("no dots")
     scene.evaluate()
+    scene.consumer.queue.pendingAcks = AckBuffer()
     try expect(scene.count(ready: 0, consumers: 2), equals: .keepRunning)
     #expect(scene.evaluate(after: .seconds(10)) == .countTimedOut(.oldConnection(queue: "q")))
   }
