@@ -136,7 +136,7 @@ import Testing
 
   /// With `--count 4`, the drain ends first, and gets no connection for its counts, even in place of its own.
   @Test(.slow, arguments: [("3", 1), ("4", 75)] as [(String, Int32)])
-  func `a count that fails is no success, and leaves the doubt only after a limit`(count: String, status: Int32) throws {
+  func `a failed count is no success`(count: String, status: Int32) throws {
     let user = freshQueue("user")
     try Broker.shared.addUser(user, password: "secret")
     defer { try? Broker.shared.deleteUser(user) }
