@@ -23,6 +23,7 @@ struct SimulationTests {
       ("alarm-at-delivery-limit", "is lost"),
       ("copies-arrive-while-closing", "repetitions are explained"),
       ("drain-misses-requested-delay", "leaves a retry"),
+      ("forgotten-consumer-holds-batch", "has missed a completion"),
       ("late-copy-of-running-task", "are 2 instead of 1"),
       ("move-to-leaderless-queue", "tasks are moved"),
       ("overlapping-pauses", "starts a task while"),
