@@ -15,7 +15,7 @@ struct ConsumerCensus {
     case oldConnection
   }
 
-  /// Who else consumes the queue, according to the last count that could tell.
+  /// The other consumers of the queue, according to the last count that could tell.
   private(set) var company: Company = .nobody
   /// Whether no count of this run has shown another consumer.
   private(set) var hasBeenAlone: Bool = true
