@@ -212,7 +212,7 @@ final class Consumer: MonitoredConsumer {
 
   /// Closes the connection of an idle drain as its exit would, although the drain may connect again.
   func hangUp() {
-    assert(isUnsubscribed && tasks.isIdle, "closing waits for the broker, which no task may have to")
+    assert(isUnsubscribed && tasks.isIdle, "closing blocks the loop, so the worker must hold no task")
     let areAcksProcessed: Bool = close()
     if !areAcksProcessed { mayHaveLostResults = true }
     // The worker goes on, so a first signal must again let its tasks finish.
