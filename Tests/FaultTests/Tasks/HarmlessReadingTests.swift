@@ -1,6 +1,9 @@
+import AMQP
 import Foundation
 import TestSupport
 import Testing
+
+@testable import WorkQueue
 
 /// Tests that a command that reads a queue leaves the tasks that it was not asked to take.
 @Suite(.live) struct HarmlessReadingTests {
@@ -88,10 +91,17 @@ import Testing
     #expect(result.error.containsWhole("10 tasks did not come back to 'q'"))
   }
 
+  /// Only the delay queues of workq 3.1 and earlier have that limit.
   @Test(.everyVersion) func `readings warn once for each queue before the default limit ends a long delay`()
     throws
   {
-    for delay in ["40d", "50d"] { try workq("publish -q q --delay \(delay) task").succeed() }
+    let connection = try Connection.open(to: Address(url: host.broker.url), options: Connection.Options())
+    defer { connection.close() }
+    for days in [40, 50] {
+      let queue = try #require(DelayQueue(name: delayQueue(of: "q", by: .seconds(days * 86_400))))
+      try connection.perform(.declare(queue.declaration))
+      try workq("publish -q q --delay \(days)d task").succeed()
+    }
     let warningCounts = try (1...11).map { _ in
       try workq("purge q --all --grep task --dry-run").succeed().error.ranges(of: "a policy").count
     }
