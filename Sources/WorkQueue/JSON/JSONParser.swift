@@ -181,7 +181,11 @@ package struct JSONParser {
   /// Parses a string from its opening quote, which is the next byte.
   private mutating func parseString() throws(Malformed) -> String {
     remainingBytes = remainingBytes.dropFirst()
-    var bytes: [UInt8] = []
+    // Most strings have no escape, and are then not copied byte by byte.
+    var bytes: ArraySlice<UInt8> = remainingBytes.prefix {
+      $0 >= UInt8(ascii: " ") && $0 != UInt8(ascii: "\"") && $0 != UInt8(ascii: "\\")
+    }
+    remainingBytes = remainingBytes.dropFirst(bytes.count)
     while let byte = remainingBytes.popFirst() {
       switch byte {
       case UInt8(ascii: "\""):
