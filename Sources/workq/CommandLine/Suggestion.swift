@@ -1,8 +1,7 @@
+internal import SystemSupport
+
 /// Suggestions for a subcommand or an option that does not exist.
 enum Suggestion {
-  /// The largest edit distance at which a name is suggested as a correction.
-  private static let maxEditDistance: Int = 2
-
   /// The workq equivalents of other programs' subcommands.
   private static let subcommandSynonyms: [String: String] = [
     "add": "publish", "enqueue": "publish", "push": "publish", "send": "publish", "submit": "publish",
@@ -47,7 +46,8 @@ enum Suggestion {
     if let synonym = subcommandSynonyms[word.lowercased()] {
       return UsageError(reason, advice: "use 'workq \(synonym)'")
     }
-    let hint = nearest(to: word, among: Subcommand.names + ["help"]).map { "; did you mean '\($0)'?" } ?? ""
+    let hint =
+      Spelling.nearest(to: word, among: Subcommand.names + ["help"]).map { "; did you mean '\($0)'?" } ?? ""
     return UsageError("\(reason)\(hint)")
   }
 
@@ -92,7 +92,7 @@ enum Suggestion {
     guard name.hasPrefix("--") else { return UsageError(reason) }
     let word = String(name.dropFirst(2))
     let names = options.flatMap { [$0.longName] + $0.aliases }
-    guard let similar = nearest(to: word, among: names) else { return UsageError(reason) }
+    guard let similar = Spelling.nearest(to: word, among: names) else { return UsageError(reason) }
     let looksLikeFilter: Bool = isPurge && ["failed-queue", "delay"].contains(similar)
     return UsageError(
       "\(reason); did you mean '--\(similar)'?",
@@ -136,35 +136,5 @@ enum Suggestion {
     guard !settings.layout.optionsAfterFirstWord.contains("-r") else { return nil }
     guard settings.connection.queue == nil else { return "to publish to the queue, leave it out" }
     return "to publish to a queue, write -q \(Quoted.escaped(Quoted.shellWord(key)))"
-  }
-
-  /// Returns the only name that begins with the word, or else the most similar name if it is similar enough.
-  static func nearest(to word: String, among names: [String]) -> String? {
-    let completions = names.filter { word.count > 1 && $0.hasPrefix(word) }
-    if completions.count == 1 { return completions[0] }
-    let distances = names.map { (name: $0, distance: editDistance(word.lowercased(), $0)) }
-    guard let closest = distances.min(by: { $0.distance < $1.distance }) else { return nil }
-    // A very short word is within a few edits of any short name.
-    let isSimilar = closest.distance <= maxEditDistance && closest.distance < word.count - 1
-    return isSimilar ? closest.name : nil
-  }
-
-  /// Returns the Levenshtein distance between two strings.
-  private static func editDistance(_ source: String, _ target: String) -> Int {
-    let letters = Array(target)
-    // Only one row of the matrix is kept. `diagonal` is the previous row's value to the left of the current cell.
-    var row = Array(0...letters.count)
-    for (index, letter) in source.enumerated() {
-      var diagonal = row[0]
-      row[0] = index + 1
-      for column in letters.indices {
-        let substitution = diagonal + (letter == letters[column] ? 0 : 1)
-        let insertion = row[column] + 1
-        let deletion = row[column + 1] + 1
-        diagonal = row[column + 1]
-        row[column + 1] = min(substitution, insertion, deletion)
-      }
-    }
-    return row[letters.count]
   }
 }

@@ -65,14 +65,26 @@ package struct TaskFields {
     return placeholders.first { fields.match(for: $0) != nil }
   }
 
+  /// Returns the values of a body's fields, as a command would get them; none if the body is no JSON object.
+  static func values(in body: [UInt8]) -> [ArraySlice<UInt8>] {
+    let members: [JSONParser.Member]? = try? JSONParser.parseMembers(JSONParser.skippingByteOrderMark(body))
+    return (members ?? []).compactMap { member in
+      let source: ArraySlice<UInt8> = member.source
+      guard source.first == UInt8(ascii: "\"") else { return source }
+      let hasEscape: Bool = source.contains(UInt8(ascii: "\\"))
+      return hasEscape ? try? text(of: source, name: member.name)[...] : source.dropFirst().dropLast()
+    }
+  }
+
   /// Returns the field that the text between a placeholder's braces names, and the part that the text selects.
   func field(for placeholder: String) throws(RunResult) -> (
     name: String, value: [UInt8], isNull: Bool, part: PathPart
   ) {
     guard let match = match(for: placeholder) else {
       let missingName = Self.readings(of: placeholder).first { $0.part != .whole }?.name ?? placeholder
+      let names: String = listedNames(beginningNear: missingName)
       throw .invalidTask(
-        "the task has no field \(Self.quoted(missingName)) (it has \(listedNames); \(Self.braceAdvice))")
+        "the task has no field \(Self.quoted(missingName)) (it has \(names); \(Self.braceAdvice))")
     }
     // A null field becomes an empty text.
     let isNull: Bool = match.source.elementsEqual("null".utf8)
@@ -110,9 +122,13 @@ package struct TaskFields {
     return Array(text.utf8)
   }
 
-  private var listedNames: String {
+  private func listedNames(beginningNear missingName: String) -> String {
     guard !sources.isEmpty else { return "none" }
-    let names = sources.keys.sorted().prefix(Self.maxListedNames).map(Self.quoted).joined(separator: ", ")
+    var allNames: [String] = sources.keys.sorted()
+    if let nearest = Spelling.nearest(to: missingName, among: allNames) {
+      allNames = [nearest] + allNames.filter { $0 != nearest }
+    }
+    let names = allNames.prefix(Self.maxListedNames).map(Self.quoted).joined(separator: ", ")
     return sources.count > Self.maxListedNames
       ? "\(names) and \(sources.count - Self.maxListedNames) more" : names
   }

@@ -39,6 +39,14 @@ import Testing
     try expect(expanded(argument, body), equals: text)
   }
 
+  @Test(arguments: ["{SampleName}", "{sample_name}", "{Sample}", "{SampleName/.}"])
+  func `the closest name comes first, even behind twenty others`(argument: String) {
+    let members = ((1...25).map { "Column \($0)" } + ["Sample Name"]).map { "\"\($0)\": 1" }
+    let text = reason(argument, "{\(members.joined(separator: ","))}")
+    #expect(text.contains("(it has 'Sample Name', 'Column 1', "), "\(text)")
+    #expect(text.contains(" and 6 more;"), "\(text)")
+  }
+
   @Test func `names a missing or ambiguous field, and those that the task has`() {
     let text = "the task has no field 'Id' (it has 'ID', 'id'; for literal braces, write {{ }})"
     #expect(reason("{Id/.}", #"{"id": 1, "ID": 2}"#) == text)
