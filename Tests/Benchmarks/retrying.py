@@ -1,5 +1,6 @@
-"""What `workq retry`, `workq peek` and `workq declare --recreate` are measured at."""
+"""What `workq retry`, `workq failed`, `workq peek` and `workq declare --recreate` are measured at."""
 
+import json
 import time
 from collections.abc import Callable
 
@@ -12,6 +13,7 @@ def contests(scaled: Callable[[int], int]) -> dict[str, Callable[[], Contest]]:
     return {
         "choose": lambda: choosing(scaled(4_000) * 10),
         "search": lambda: searching(scaled(100_000)),
+        "causes": lambda: counting_causes(scaled(100_000)),
         "recreate": lambda: recreating(scaled(100_000)),
         "list": lambda: listing(scaled(100) * 10, scaled(100_000) * 10),  # last, because its tasks stay in the broker
     }
@@ -113,6 +115,44 @@ def searching(count: int) -> Contest:
         [
             Claim(f"{what} / purge --dry-run", "peek.time", "purge.time", at_most=1),
             Claim(f"{what}: memory", "peek.memory", at_most=30, unit="MB"),
+        ],
+        times=0.5,
+        warms_up=False,
+    )
+
+
+def counting_causes(count: int) -> Contest:
+    """The time and memory of `failed` if each parked task has a cause of its own, beside one cause for all."""
+    queue, failed = Queue("causes"), Queue("causes.failed")
+
+    def figures(cause_count: int) -> Callable[[], dict[str, float]]:
+        records = BUILD / f"{count}-tasks-with-{cause_count}-causes"
+        with open(records, "w", encoding="ascii") as file:
+            for number in range(count):
+                column = "-".join(f"x{digit}" for digit in str(number % cause_count))
+                line = f"2027-01-09 15:15:13 import[{number + 1000}]: unknown column {column}"
+                headers = {"x-workq-exit-status": 1, "x-workq-error-line": line}
+                print(json.dumps({"body": f"row{number}.csv", "headers": headers}), file=file)
+
+        def turn() -> dict[str, float]:
+            failed.empty()
+            run(workq("publish", "--jsonl", "-q", failed.name), stdin=records)
+            started = time.perf_counter()
+            memory = peak_memory(workq("failed", queue.name, "--json"), stdout=BUILD / "table")
+            seconds = time.perf_counter() - started
+            found = json.loads((BUILD / "table").read_text())["samples"][0]["tasks"]
+            if found != count // cause_count:
+                raise Failed(f"the first cause has {found} tasks instead of {count // cause_count}")
+            return {"time": seconds * 1000, "memory": memory}
+
+        return turn
+
+    what = f"failed with {count:,} different errors"
+    return Contest(
+        {"different": figures(count), "equal": figures(1)},
+        [
+            Claim(f"{what} / with equal errors", "different.time", "equal.time", at_most=1.2),
+            Claim(f"{what}: memory", "different.memory", at_most=45, unit="MB"),
         ],
         times=0.5,
         warms_up=False,

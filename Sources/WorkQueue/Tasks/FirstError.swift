@@ -17,7 +17,7 @@ package enum FirstError {
 
   /// Returns the first error, or nil if none is recorded or the last attempt has failed in the same way.
   ///
-  /// Errors that differ only in a time or a process id count as different, because so must "503" and "404".
+  /// Errors of one `ErrorPattern` count as different, because a pattern also hides codes such as MySQL's 1213 and 1062.
   package static func distinctText(in headers: FieldTable?) -> String? {
     guard let text = headers?[TaskHeaders.firstError]?.scalarText else { return nil }
     return text == lastError(in: headers) ? nil : text

@@ -153,7 +153,9 @@ struct Failed {
     guard Console.stdoutIsTerminal, !output.isJSON, !settings.listsTasks else { return }
     let parkedGroups: [FailureSummary.Group] = summaries.flatMap(\.groups).filter { $0.queue.role == .failed }
     for group in parkedGroups {
-      guard let sample = group.samples.first(where: \.hasSeveralStderrLines) else { continue }
+      guard let sample = group.causes.mostFrequent.map(\.sample).first(where: \.hasSeveralStderrLines) else {
+        continue
+      }
       var arguments: String = Quoted.queueArgument(group.queue.name)
       if let id = sample.task.message.properties.messageID, !id.isEmpty {
         arguments += " --id \(Quoted.escaped(Quoted.shellWord(id)))"
@@ -216,9 +218,11 @@ extension Failed {
         """,
       description: """
         workq counts the tasks in the failed queue by reason. For each reason it prints the times of the \
-        first and the last failure, and up to three different errors, each with its latest task. An error is \
+        first and the last failure, and the five most frequent errors, each with its count and its latest task. \
+        Errors count as one if they differ only in the task's body, file name or fields, in a timestamp, in a \
+        number before a unit, or in a number or hexadecimal id of more than three digits. An error is \
         usually the last line of stderr; blank lines and the end of a stack trace are skipped, and so are the \
-        closing remarks of some programs, such as tar, git and psql. If a task's first attempt has failed in \
+        closing remarks of some programs, such as tar, git and psql. If the first attempt of the task that is shown has failed in \
         another way than its last, the line 'first attempt' shows how. --list omits that line. To see each parked \
         task's first error, and more of its stderr, run `workq peek QUEUE.failed -c all`. Failed tasks that are \
         scheduled for retry are shown, too.

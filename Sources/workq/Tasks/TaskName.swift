@@ -76,7 +76,9 @@ struct TaskPreview {
   private static let separator: String = ": "
 
   private let body: String
-  private let errorLine: String?
+  private var errorLine: String?
+  /// A long body gets at least the width divided by this number.
+  private var bodyDivisor: Int = 2
 
   /// Creates the preview of a task, with at most `maxBodyWidth` columns of its body.
   init(_ task: Message, maxBodyWidth: Int) {
@@ -84,12 +86,24 @@ struct TaskPreview {
     errorLine = TaskHeaders.errorLine(in: task.properties.headers).map(Quoted.escaped)
   }
 
-  /// Returns the preview in `width` columns, of which a long body gets at least half; nil means no limit.
+  /// Creates the preview of a task that stands for others with its error, and so gives that error most of `width`.
+  init(ofCause task: Message, maxBodyWidth: Int, width: Int?) {
+    self.init(task, maxBodyWidth: maxBodyWidth)
+    guard let width, let line = TaskHeaders.errorLine(in: task.properties.headers) else { return }
+    bodyDivisor = 4
+    let room = width - Self.separator.count - min(body.displayWidth, width / bodyDivisor)
+    if line.displayWidth > room {
+      errorLine = Quoted.escaped(ErrorPattern.abbreviate(line, ofTask: task.body))
+    }
+  }
+
+  /// Returns the preview in `width` columns; nil means no limit.
   func text(width: Int?) -> String {
     let width = width ?? .max
     guard let errorLine else { return body.ellipsizedKeepingEnd(toWidth: width) }
     let room = max(0, width - Self.separator.count)
-    let shownBody = body.ellipsizedKeepingEnd(toWidth: max(room - room / 2, room - errorLine.displayWidth))
+    let shownBody = body.ellipsizedKeepingEnd(
+      toWidth: max(room / bodyDivisor + min(1, room % bodyDivisor), room - errorLine.displayWidth))
     return shownBody + Self.separator
       + errorLine.ellipsizedInMiddle(toWidth: room - shownBody.displayWidth)
   }

@@ -37,7 +37,7 @@ import Testing
       """)
     #expect(
       result.outputLines == [
-        "       'a': File exists", "         first attempt: \(firstError)", firstError, firstError,
+        "    1    'a': File exists", "           first attempt: \(firstError)", firstError, firstError,
         " first attempt \(firstError)",
       ])
   }
@@ -74,18 +74,18 @@ import Testing
   @Test(arguments: queueTypes) func `two causes behind one last error both appear`(type: String) throws {
     let result = try OwnVirtualHost().sh(
       """
-      \(park("404 503", type: type, job: Self.leavingDirectory(#"echo "error: $1" >&2; exit 22"#)))
+      \(park("p404 p503", type: type, job: Self.leavingDirectory(#"echo "error: ${1#p}" >&2; exit 22"#)))
       workq failed q | grep -o 'first attempt.*' | sort
-      workq failed q --json | jq -r '.samples[].first_error' | sort
+      workq failed q --list --json | jq -r '.headers["x-workq-first-error"]' | sort
       """)
     let causes = ["exit status 22: error: 404", "exit status 22: error: 503"]
     #expect(result.outputLines == causes.map { "first attempt: \($0)" } + causes)
   }
 
-  /// Returns a script that parks six tasks in their order, whose last errors differ and whose first errors are `cause`.
-  private func parkSixLeftovers(type: String, cause: String) -> String {
-    let job = #"mkdir "$1" 2>/dev/null || { echo "$1: File exists" >&2; exit 1; }; \#(cause) >&2; exit 7"#
-    return park("d1 d2 d3 d4 d5 d6", type: type, job: job)
+  /// Returns a script that parks seven tasks in their order, whose last errors have different causes and whose first errors are `cause`.
+  private func parkSevenLeftovers(type: String, cause: String) -> String {
+    let job = #"mkdir "$1" 2>/dev/null || { echo "part ${1#d} exists" >&2; exit 1; }; \#(cause) >&2; exit 7"#
+    return park("d1 d2 d3 d4 d5 d6 d7", type: type, job: job)
   }
 
   @Test(arguments: queueTypes)
@@ -93,12 +93,12 @@ import Testing
     let cause = "case $1 in d[12]) echo disk quota exceeded ;; *) echo cannot connect to db ;; esac"
     let result = try OwnVirtualHost().sh(
       """
-      \(parkSixLeftovers(type: type, cause: cause))
+      \(parkSevenLeftovers(type: type, cause: cause))
       workq failed q >report
-      grep -o 'quota\\|and other [a-z ]*[a-z]' report
+      grep -o 'quota\\|other [a-z ]*[a-z]' report
       workq $(sed -n 's/.*first errors (see \\(.*\\))$/\\1/p' report) | grep -c 'first attempt.*disk quota exceeded'
       """)
-    #expect(result.outputLines == ["and other messages", "and other first errors", "2"])
+    #expect(result.outputLines == ["other errors", "other first errors", "2"])
   }
 
   @Test(arguments: queueTypes)
@@ -107,10 +107,10 @@ import Testing
   {
     let result = try OwnVirtualHost().sh(
       """
-      \(parkSixLeftovers(type: type, cause: "echo cannot connect to db"))
-      workq failed q | grep -o 'and other.*'
+      \(parkSevenLeftovers(type: type, cause: "echo cannot connect to db"))
+      workq failed q | grep -o 'other.*'
       """)
-    #expect(result.outputLines == ["and other messages (to see all, add --list)"])
+    #expect(result.outputLines == ["other errors (to see all, add --list)"])
   }
 
   @Test(arguments: queueTypes)
@@ -140,7 +140,7 @@ import Testing
       END
       workq declare q --type \(type) >&2; printf 'a\\nb\\n' | workq publish --lines -q q
       workq work q --count 6 --prefetch 1 --pause-after 1 --retry-delay 100ms --argument -- sh job || test $? = 1
-      workq failed q --json | jq -r '.samples[].first_error' | sort
+      workq failed q --list --json | jq -r '.headers["x-workq-first-error"]' | sort
       """)
     #expect(result.error.contains("the trial run failed"), "\(result.error)")
     #expect(result.outputLines == ["exit status 1: run 1 of a", "exit status 1: run 1 of b"])

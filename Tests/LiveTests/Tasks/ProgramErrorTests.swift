@@ -51,9 +51,13 @@ import Testing
   func `different errors of tar are different samples`(type: String) throws {
     let result = try OwnVirtualHost().sh(
       """
-      workq declare q --type \(type); printf 'a\\nb\\n' | workq publish --lines -q q
+      workq declare q --type \(type); printf 'a\\nb\\nfile/c\\n' | workq publish --lines -q q; touch file
       workq work q --drain --max-attempts 1 -I -- tar cf out.tar {} || workq failed q
       """)
-    for name in ["a", "b"] { #expect(result.output.contains("'\(name)': tar: \(name): Cannot stat")) }
+    #expect(
+      result.outputLines.suffix(2) == [
+        "    2    'b': tar: b: Cannot stat: No such file or directory",
+        "    1    'file/c': tar: file/c: Cannot stat: Not a directory",
+      ])
   }
 }

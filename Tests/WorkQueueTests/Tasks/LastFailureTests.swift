@@ -101,7 +101,8 @@ import Testing
     #expect(group.taskCount == 3)
     #expect(group.firstFailureTime == 6)
     #expect(group.lastFailureTime == 9)
-    #expect(group.samples.map(\.task.message.body) == [Array("9".utf8)])
+    #expect(group.causes.mostFrequent.map(\.sample.task.message.body) == [Array("9".utf8)])
+    #expect(group.causes.latest?.task.message.body == Array("9".utf8))
   }
 
   @Test func `the first time is that of the first attempt`() throws {
