@@ -36,7 +36,7 @@ import Testing
   ])
   func `a refusal comes before anything is published`(script: String, reason: String) throws {
     let result = try run(
-      script, files: ["good": "a,b\n1,2\n", "repeated": "a,a\n1,2\n", "other": "a,c\n1,2\n"])
+      script, files: ["good": "a,b\n1,2\n", "repeated": "a,a\na,b\n", "other": "a,c\n1,2\n"])
     #expect(result.status == 65)
     #expect(result.error.contains(reason))
     try expect(exists(queue), equals: false)
@@ -72,6 +72,13 @@ import Testing
     #expect(result.output == "3\nx,y\n3\n")
     #expect(result.error.contains("record 2 (line 3 of 'a': 1 cell, but the header has 2)"))
     try expect(drain(queue).count, equals: 2)
+  }
+
+  @Test func `repeated names are reported once, and --failed-to has the header as it was`() throws {
+    let result = try run("publish -f a --failed-to rest; cat rest", files: ["a": "x,y,x\n1,2,3\n4\n"])
+    #expect(result.output == "x,y,x\n4\n")
+    #expect(result.error.ranges(of: "become 'x_2'").count == 1, "\(result.error)")
+    try expect(drain(queue).map(\.text), equals: [#"{"x":"1","y":"2","x_2":"3"}"#])
   }
 
   @Test func `failed rows with pipes keep their columns, even if the first of them has no pipe`() throws {

@@ -2,11 +2,31 @@
 ///
 /// The header is a class, because the parser would otherwise copy all of its arrays for each row.
 final class CSVHeader {
+  /// A column with the name of an earlier column.
+  struct Repetition {
+    /// The name as the header has it.
+    let name: String
+    let firstIndex: Int
+    let index: Int
+
+    /// The reason to refuse a table whose header is probably a row of values.
+    func refusal(because cause: String) -> CSVRefusal {
+      let beginning = String(String.UnicodeScalarView(name.unicodeScalars.prefix(maxQuotedNameLength)))
+      return CSVRefusal(
+        reason: "columns \(firstIndex + 1) and \(index + 1) are both named "
+          + String(decoding: JSONValue.text(beginning).encodedBytes, as: UTF8.self)
+          + (beginning == name ? "" : "…")
+          + "\(cause) (is the header missing? If not, give each column its own name)")
+    }
+  }
+
   /// How many Unicode scalars of a name a refusal shows.
   private static let maxQuotedNameLength: Int = 200
 
-  /// The name of each column, which is its number if the header gives it no name.
+  /// The name of each column, which is its number if the header gives it no name, and has a suffix if it repeats one.
   let names: [String]
+  /// The columns that repeat a name, which are in the order of the header.
+  let repetitions: [Repetition]
   /// The names without the unnamed columns at the end, which spreadsheets add for cells that were once in use.
   let requiredNames: [String]
   /// The index of the only column with a name, or nil if several have one; a header of blanks counts as naming the first.
@@ -29,7 +49,8 @@ final class CSVHeader {
 
   /// Reads the names from a well-formed row of UTF-8, and finds the separator unless it is given.
   ///
-  /// - Throws: A refusal if the separators differ, if a name is there twice, or if the names alone exceed `sizeLimit`.
+  /// - Throws: A refusal if the separators differ, if a number or a date is there twice, or if the names alone exceed
+  ///   `sizeLimit`.
   init(_ row: CSVRow, separator: UInt8?, below separatorLine: [UInt8], sizeLimit: Int) throws(CSVRefusal) {
     let separators = row.separatorOffsets.map { row.text[$0] }
     if let other = separators.first(where: { $0 != separators[0] }) {
@@ -41,22 +62,15 @@ final class CSVHeader {
           + "separator: --csv=\(first) or --csv=\(second))")
     }
     let givenNames = Self.givenNames(in: row)
-    let names = givenNames.enumerated().map { $1.isEmpty ? String($0 + 1) : $1 }
+    var names = givenNames.enumerated().map { $1.isEmpty ? String($0 + 1) : $1 }
+    repetitions = Self.numberRepetitions(in: &names)
+    if let repetition = repetitions.first(where: { Self.isNumberOrDate($0.name) }) {
+      let isNumbered = givenNames[repetition.firstIndex].isEmpty || givenNames[repetition.index].isEmpty
+      throw repetition.refusal(because: isNumbered ? ", because an unnamed column gets its number" : "")
+    }
     guard names.reduce(0, { $0 + JSONValue.encodedSize(ofText: $1.utf8) }) <= sizeLimit else {
       throw CSVRefusal(
         reason: "line \(row.firstLine): as JSON, the header is \(CSVRowCheck.excess(over: sizeLimit))")
-    }
-    var indicesByName: [String: Int] = [:]
-    for (index, name) in names.enumerated() {
-      guard let earlier = indicesByName.updateValue(index, forKey: name) else { continue }
-      let isNumbered = givenNames[earlier].isEmpty || givenNames[index].isEmpty
-      let beginning = String(String.UnicodeScalarView(name.unicodeScalars.prefix(Self.maxQuotedNameLength)))
-      throw CSVRefusal(
-        reason: "columns \(earlier + 1) and \(index + 1) are both named "
-          + String(decoding: JSONValue.text(beginning).encodedBytes, as: UTF8.self)
-          + (beginning == name ? "" : "…")
-          + (isNumbered ? ", because an unnamed column gets its number" : "")
-          + " (is the header missing? If not, give each column its own name)")
     }
     self.names = names
     self.separator = separator ?? separators.first
@@ -75,6 +89,36 @@ final class CSVHeader {
       return key
     }
     totalKeySize = keys.reduce(0) { $0 + $1.count }
+  }
+
+  /// Appends _2, _3 and so on to the names that an earlier column has, and skips the names of other columns.
+  private static func numberRepetitions(in names: inout [String]) -> [Repetition] {
+    var firstIndices: [String: Int] = Dictionary(zip(names, names.indices), uniquingKeysWith: min)
+    var lastNumbers: [String: Int] = [:]
+    var repetitions: [Repetition] = []
+    for (index, name) in names.enumerated() {
+      guard let firstIndex = firstIndices[name], firstIndex < index else { continue }
+      while firstIndices[names[index]] != nil {
+        lastNumbers[name, default: 1] += 1
+        names[index] = "\(name)_\(lastNumbers[name, default: 1])"
+      }
+      firstIndices[names[index]] = index
+      repetitions.append(Repetition(name: name, firstIndex: firstIndex, index: index))
+    }
+    return repetitions
+  }
+
+  /// Refuses the header if the row below it has a repeated name as a value of those columns, as in `ada,yes,yes`.
+  func checkRepetitions(against firstRow: CSVRow) throws(CSVRefusal) {
+    guard !repetitions.isEmpty, firstRow.syntaxError == nil else { return }
+    let values: [String] = Self.givenNames(in: firstRow)
+    for repetition in repetitions {
+      for index in [repetition.firstIndex, repetition.index] where index < values.count {
+        if values[index] == repetition.name {
+          throw repetition.refusal(because: ", which is also a value below")
+        }
+      }
+    }
   }
 
   /// The numbers of cells that a row may have.

@@ -11,7 +11,8 @@ struct CSVRefusal: Error, Equatable {
 ///    the table. Once records have been returned, it is too late for that, and only the row fails.
 /// 3. Any other malformed row fails on its own.
 /// 4. Empty rows, and rows that repeat the header, have no record.
-/// 5. A header that may be the first row of values causes a warning, because that row would be lost in silence.
+/// 5. A header that may be the first row of values, or that repeats a name, causes a warning, because such a row would be
+///    lost in silence.
 struct CSVParser {
   /// The two readings of a header that has a `|` and no other separator, between which the first row decides.
   private struct UndecidedHeader {
@@ -23,6 +24,10 @@ struct CSVParser {
   static let maxBatchSize: Int = 8 << 20
   /// The number of bytes of a header that a warning quotes.
   private static let maxQuotedHeaderLength: Int = 100
+  /// The number of bytes of the renamed columns that a warning quotes.
+  private static let maxNewNamesLength: Int = 1000
+  private static let missingHeaderAdvice: String =
+    "(if the table has no header, put a line of names before it)"
 
   private let options: CSVOptions
   private let inputName: String
@@ -38,6 +43,7 @@ struct CSVParser {
   private var returnedCount: Int = 0
   private(set) var header: CSVHeader?
   private var headerMatcher: CSVHeaderMatcher?
+  private var hasRowBelowHeader: Bool = false
   private var hasReportedRepetition: Bool = false
   private var hasReportedReordering: Bool = false
   /// The warnings about the last batch of records.
@@ -101,6 +107,8 @@ struct CSVParser {
     }
     let doubt = Self.isUTF8(row.text) ? titleReason(for: row, below: header) : encodingReason
     if let doubt, returnedCount == 0 { throw refusal(doubt, at: row) }
+    if !hasRowBelowHeader { try header.checkRepetitions(against: row) }
+    hasRowBelowHeader = true
     guard !options.onlyChecks else { return nil }
     if readRepeatedHeader(row) { return nil }
     let reason = doubt ?? CSVRowCheck.failureReason(for: row, below: header, sizeLimit: options.sizeLimit)
@@ -183,6 +191,7 @@ struct CSVParser {
           + "header (publish the tables separately)")
     }
     if header.looksLikeValues { warnAboutMissingHeader(header) }
+    if !header.repetitions.isEmpty { warnAboutRepeatedNames(header) }
     self.header = header
     undecidedHeader = nil
     headerMatcher = CSVHeaderMatcher(
@@ -218,12 +227,23 @@ struct CSVParser {
   }
 
   private mutating func warnAboutMissingHeader(_ header: CSVHeader) {
-    let names: [UInt8] = Array(header.requiredNames.joined(separator: ", ").utf8)
-    let quoted: String = ResultLine.sanitised(names[...], upTo: Self.maxQuotedHeaderLength)
-    let ellipsis: String = names.count > Self.maxQuotedHeaderLength ? "…" : ""
+    let names: String = Self.list(header.requiredNames, upTo: Self.maxQuotedHeaderLength)
     warnings.append(
-      "line \(header.lines.lowerBound) of \(inputName) is taken as the header, not as a task: '\(quoted)\(ellipsis)' "
-        + "(if the table has no header, put a line of names before it)")
+      "line \(header.lines.lowerBound) of \(inputName) is taken as the header, not as a task: \(names) "
+        + Self.missingHeaderAdvice)
+  }
+
+  private mutating func warnAboutRepeatedNames(_ header: CSVHeader) {
+    let names: String = Self.list(
+      header.repetitions.map { header.names[$0.index] }, upTo: Self.maxNewNamesLength)
+    warnings.append(
+      "line \(header.lines.lowerBound) of \(inputName) repeats names, so the later columns become \(names) "
+        + Self.missingHeaderAdvice)
+  }
+
+  private static func list(_ names: [String], upTo maxLength: Int) -> String {
+    let bytes: [UInt8] = Array(names.joined(separator: ", ").utf8)
+    return "'\(ResultLine.sanitised(bytes[...], upTo: maxLength))\(bytes.count > maxLength ? "…" : "")'"
   }
 
   private mutating func warnAboutRepetition(at place: String) {

@@ -82,6 +82,26 @@ private func parse(
     try expect(parse(Array(table.utf8)), equals: [object])
   }
 
+  @Test(arguments: [
+    ("a,b,a,a\n1,a,3,4\n", #"{"a":"1","b":"a","a_2":"3","a_3":"4"}"#, "a_2, a_3"),
+    ("a,a,a_2,a_2\n1,2,3,4\n", #"{"a":"1","a_3":"2","a_2":"3","a_2_2":"4"}"#, "a_3, a_2_2"),
+    ("a|a\n1|2\n", #"{"a":"1","a_2":"2"}"#, "a_2"),
+  ])
+  func `repeated names get numbers that no other column has`(table: String, object: String, names: String)
+    throws
+  {
+    try expect(parse(Array(table.utf8)), equals: [object])
+    let expected =
+      "line 1 of stdin repeats names, so the later columns become '\(names)' "
+      + "(if the table has no header, put a line of names before it)"
+    try expect(warnings(Array(table.utf8)), equals: [expected])
+  }
+
+  @Test func `only the first row can show that a repeated name is a value`() throws {
+    try expect(
+      parse(Array("a,a\n1,2\na,a\n3,a\n".utf8)), equals: [#"{"a":"1","a_2":"2"}"#, #"{"a":"3","a_2":"a"}"#])
+  }
+
   @Test func `a given separator ends all doubt`() throws {
     let options = CSVOptions(separator: UInt8(ascii: ";"))
     try expect(parse(Array("sep=,\na,b;c\n1,2;3".utf8), options), equals: [#"{"a,b":"1,2","c":"3"}"#])
@@ -90,7 +110,10 @@ private func parse(
 
   @Test(arguments: [
     ("1,1\n", "is the header missing?"), ("1,5;2\n", "is the header missing?"),
-    ("a,b, a\n", #"columns 1 and 3 are both named "a""#), (",0,1\n", "an unnamed column gets its number"),
+    ("a,b, a\nx,y,a\n", #"columns 1 and 3 are both named "a""#),
+    ("ada,yes,yes\n\nbob,yes,no\n", "also a value"),
+    ("a|a\n\"a\"|x\n", "also a value"), ("x,2027-01-04,2027-01-04\n", "is the header missing?"),
+    (",0,1\n", "an unnamed column gets its number"),
     ("a,b\tc\n", #"--csv=',' or --csv='\t'"#), ("Title\na,b\n", "tail -n +2"),
     ("\nTitle;;\na;b;c\n", "tail -n +3"), ("name\nAda\nDoe, Jo\n", #"single column, use --csv='\t'"#),
     ("\"a\":\"b\"\n", "--csv=SEPARATOR"), ("\"a\"|\"b\"\nx\n", "line 1: text after"),
@@ -247,7 +270,8 @@ private func parse(
 
   @Test func `a refusal quotes only the beginning of a long name`() {
     let name = String(repeating: "n", count: 1000)
-    #expect(refusal(Array("\(name),\(name)\n".utf8)).contains(#"both named "\#(name.prefix(200))"… ("#))
+    #expect(
+      refusal(Array("\(name),\(name)\n\(name),x\n".utf8)).contains(#"both named "\#(name.prefix(200))"…, "#))
   }
 
   @Test func `the rows below a long header are built in batches, and none is lost after a stop`() throws {
