@@ -212,7 +212,7 @@ struct Declare {
 
   private func bind(_ name: String, to binding: Binding, on connection: Connection) throws {
     do throws(AMQPError) {
-      try connection.perform(.bind(name, exchange: binding.exchange, routingKey: binding.routingKey))
+      try binding.bind(name, on: connection)
     } catch {
       guard error.kind == .notFound else { throw error }
       throw Failure(

@@ -9,25 +9,11 @@ struct DeclareSettings: Equatable {
   /// Whether a queue with other properties is replaced (`--recreate`).
   var recreates: Bool = false
   var skipsConfirmation: Bool = false
-  var bindings: [Declare.Binding] = []
+  var bindings: [Binding] = []
   var queue: QueueSettings = QueueSettings()
 }
 
 extension Declare {
-  /// The exchange and the routing key of one `--bind`.
-  struct Binding: Equatable {
-    let exchange: String
-    let routingKey: String
-
-    /// Parses EXCHANGE:KEY, such as "logs:error.#"; the key may be empty or contain colons.
-    init?(argument: String) {
-      let parts = argument.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-      guard parts.count == 2, !parts[0].isEmpty, !argument.containsEscapedOctets else { return nil }
-      exchange = String(parts[0])
-      routingKey = String(parts[1])
-    }
-  }
-
   static var subcommand: Subcommand {
     Subcommand(
       name: "declare", summary: "Make sure that queues exist", operands: .list("queue", atMost: nil),
@@ -84,7 +70,8 @@ extension Declare {
           summary: "Bind the queue to this exchange with this key",
           details: """
             The queue then also gets the tasks of `publish --exchange` that match the key. The exchange must \
-            exist. Can be repeated.
+            exist. The value is split at the first colon before which an exchange stands, so both parts may \
+            contain colons. Can be repeated.
             """
         ) { (settings, value) throws(UsageError) in
           guard let binding = Binding(argument: value) else {

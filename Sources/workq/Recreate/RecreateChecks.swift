@@ -160,9 +160,7 @@ struct RecreateChecks {
         declareError: error.with(operation: "recreate queue '\(plan.name)'"), at: plan.address.location)
     }
     do throws(AMQPError) {
-      for binding in plan.settings.declare.bindings {
-        try connection.perform(.bind(probe.name, exchange: binding.exchange, routingKey: binding.routingKey))
-      }
+      for binding in plan.settings.declare.bindings { try binding.bind(probe.name, on: connection) }
     } catch {
       guard [.notFound, .accessRefused].contains(error.kind) else { throw error }
       try connection.perform(.delete(probe.name))

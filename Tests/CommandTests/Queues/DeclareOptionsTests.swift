@@ -111,9 +111,12 @@ import WorkQueue
   }
 
   @Test func `parses a binding as EXCHANGE:KEY, where the key may be empty or contain colons`() {
-    #expect(Declare.Binding(argument: "logs:a:b.#")?.exchange == "logs")
-    #expect(Declare.Binding(argument: "logs:a:b.#")?.routingKey == "a:b.#")
-    #expect(Declare.Binding(argument: "fan:")?.routingKey == "")
+    #expect(
+      Binding(argument: "logs:a:b.#")?.readings == [
+        Binding.Reading(exchange: "logs", routingKey: "a:b.#"),
+        Binding.Reading(exchange: "logs:a", routingKey: "b.#"),
+      ])
+    #expect(Binding(argument: "fan:")?.readings == [Binding.Reading(exchange: "fan", routingKey: "")])
   }
 
   @Test(

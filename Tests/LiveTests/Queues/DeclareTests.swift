@@ -275,6 +275,28 @@ import WorkQueue
     #expect(missing.error.contains("create the exchange first"))
   }
 
+  @Test(arguments: ["classic", "quorum"])
+  func `--bind splits at the first colon behind an exchange that exists`(type: String) throws {
+    let host = try OwnVirtualHost()
+    try host.sh(
+      """
+      /usr/bin/python3 -c 'import os, pika
+      channel = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])).channel()
+      for name in "Shop:Ordered", "logs", "logs:user": channel.exchange_declare(name, "direct")'
+      workq declare q --type \(type) --max-length 9 --bind Shop:Ordered:
+      workq publish -e Shop:Ordered -r '' a
+      workq declare q --type \(type) --recreate --force --bind Shop:Ordered:eu:1 --bind logs:user:created
+      workq publish -e Shop:Ordered -r eu:1 b; workq publish -e logs -r user:created c
+      """)
+    try expect(drain("q", at: host.broker).map(\.text), equals: ["a", "b", "c"])
+    try host.withUser(configure: "^q$", write: "^q$", read: "^(q|Shop:Ordered)$") { user in
+      try Program.workq("declare", "q", "--bind", "Shop:Ordered:").at(user).succeed()
+    }
+    let missing = try host.workq("declare", "q", "--bind", "Shop:Paid:").run()
+    #expect(missing.status == 78)
+    #expect(missing.error.contains("also tried 'Shop:Paid'"), "\(missing.error)")
+  }
+
   @Test(arguments: [[], ["--dead-letter", "--type", "quorum"], ["--type", "classic"]])
   func `declares a retry queue so that its tasks return to the work queue`(options: [String]) throws {
     let queue = freshQueue()
