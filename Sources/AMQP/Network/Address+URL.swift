@@ -133,8 +133,16 @@ extension Address {
   }
 
   private mutating func readPath(_ bytes: ArraySlice<UInt8>) throws(AMQPError) {
-    guard !bytes.contains(UInt8(ascii: "/")) else {
-      throw Self.badURLError("its virtual host contains a '/'; write %2f")
+    if let slash = bytes.lastIndex(of: UInt8(ascii: "/")) {
+      // The URLs of Symfony Messenger end with a queue. Only a plain name is shown, because other text may be a secret.
+      let lastPart = String(decoding: bytes[(slash + 1)...], as: UTF8.self)
+      let isPlainName: Bool =
+        lastPart.count <= Self.maxShownNameLength
+        && lastPart.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "._-".contains($0)) }
+      let subject: String = isPlainName ? "'\(lastPart)'" : "the last part"
+      let advice: String =
+        lastPart.isEmpty ? "" : "if \(subject) is a queue, it belongs after -q; otherwise, "
+      throw Self.badURLError("its virtual host contains a '/'; \(advice)write %2f")
     }
     if !bytes.isEmpty { vhost = try Self.percentDecode(bytes, partName: "virtual host") }
     guard vhost.utf8.count <= ShortString.maxLength else {
