@@ -79,6 +79,14 @@ package struct Publisher: ~Copyable {
     }
   }
 
+  /// Returns the status of a queue, or nil if the publisher has no connection; after an error, only `close(by:)` may follow.
+  package func fetchStatusIfConnected(ofQueue name: String, by deadline: Instant) throws(AMQPError)
+    -> Queue.Status?
+  {
+    guard let connection = outbox.connection, connection.isOpen else { return nil }
+    return try connection.perform(.declarePassive(name), by: deadline)
+  }
+
   /// Creates a work queue that is missing, as its first task would; a user who may not do that is no error.
   package mutating func createQueueIfMissing(_ name: String) throws(AMQPError) {
     // Such a name belongs to a queue that dead-letters its tasks, and that no worker consumes.

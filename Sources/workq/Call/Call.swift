@@ -1,4 +1,5 @@
 internal import AMQP
+internal import SystemSupport
 internal import WorkQueue
 
 /// The options that `workq call` has in addition to `PublishSettings`.
@@ -17,6 +18,8 @@ struct Call {
   private static let stdoutBufferSize: Int = 65_536
   /// The time by which the timeouts for the broker exceed `--timeout`, so that a call's own timeout expires first.
   private static let brokerTimeoutMargin: Duration = .seconds(1)
+  /// How long a call that has timed out waits for the count of consumers, which only improves its message.
+  private static let consumerCountTimeout: Duration = .milliseconds(250)
 
   let settings: Settings
 
@@ -60,8 +63,22 @@ struct Call {
         bySignal: signal, at: brokers.locations, summary: report.resultAfterSignal(of: calls),
         output: settings.output)
     }
+    if !input.isBatch, calls.lastEndedCall?.result == .timedOut, settings.publish.exchange == nil {
+      report.isQueueUnserved = checkIsUnserved(queue, by: publisher)
+    }
     publisher.close()
     if let failure = report.failure(of: calls, at: brokers.locations) { throw failure }
+  }
+
+  /// Returns whether the broker says at once that the queue has no consumer.
+  private func checkIsUnserved(_ queue: String, by publisher: borrowing Publisher) -> Bool {
+    do throws(AMQPError) {
+      let status = try publisher.fetchStatusIfConnected(ofQueue: queue, by: .after(Self.consumerCountTimeout))
+      return status?.consumerCount == 0 && status?.mayBeFalselyEmpty == false
+    } catch {
+      settings.output.console.debug(error.fullDescription)
+      return false
+    }
   }
 
   private func outboxOptions(for brokers: BrokerList, console: Console) -> OutboxOptions {

@@ -11,6 +11,8 @@ final class CallReport {
   private var hasWarnedAboutDelimiter: Bool = false
   /// The exit status of a batch with failed calls, which is `dataError` once an input is refused for its contents.
   private var batchFailureStatus: ExitStatus = .tasksFailed
+  /// Whether the queue had no consumer when the only call timed out.
+  var isQueueUnserved: Bool = false
 
   init(settings: Settings, console: Console) {
     self.settings = settings
@@ -115,8 +117,11 @@ final class CallReport {
       return Failure(cause.exitStatus, message: "\(location): \(reason)\(result.errorSuffix)")
     case .timedOut:
       let timeout = settings.call.timeout.formatted
-      let hint = "is 'workq work --reply' running for '\(call.queue)'?"
-      return Failure(.temporaryFailure, message: "\(location): no reply within \(timeout) (\(hint))")
+      let doubt: String =
+        " (--timeout), and '\(call.queue)' has no consumer (is 'workq work --reply' running for it?); "
+        + "if a worker has taken the task, it may still run"
+      let suffix: String = isQueueUnserved ? doubt : result.errorSuffix
+      return Failure(.temporaryFailure, message: "\(location): no reply within \(timeout)\(suffix)")
     case .lost(let error, let mayRun):
       let failure = Failure(error, at: location)
       return Failure(
@@ -148,6 +153,9 @@ extension PendingCall.Result {
   /// The error line of the worker's command, or a hint, ready to be appended to `failure`.
   var errorSuffix: String {
     if case .refused(.publishFailed(let error)) = self { return error.bindingHintSuffix }
+    if self == .timedOut {
+      return "; the task may still run (to wait longer, raise --timeout; workers reply only with --reply)"
+    }
     guard case .replied(let reply) = self, let line = TaskHeaders.errorLine(in: reply.properties.headers)
     else { return "" }
     return ": \(Quoted.escaped(line))"

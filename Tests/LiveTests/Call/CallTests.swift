@@ -88,6 +88,29 @@ import Testing
     try expectEmpty(queue, within: 120)
   }
 
+  @Test(arguments: ["classic", "quorum"])
+  func `a timeout doubts the worker only if the queue has no consumer`(type: String) throws {
+    let queue = freshQueue()
+    try Program.workq("declare", queue, "--type", type).succeed()
+    let advice = "; the task may still run (to wait longer, raise --timeout; workers reply only with --reply)"
+    // On a busy machine, the confirm or the count of consumers can come too late.
+    func expectTimeout(_ options: [String], endsWith end: String) throws {
+      try waitUntil("a call ends with '\(end)'") {
+        try Program.workq(["call", "-q", queue, "--timeout", "1s"] + options).run(input: Array("x\n".utf8))
+          .error.contains("\(end)\n")
+      }
+    }
+    try expectTimeout(
+      [],
+      endsWith:
+        "has no consumer (is 'workq work --reply' running for it?); if a worker has taken the task, it may still run"
+    )
+    let worker = try service(queue, [], "exec sleep 600")
+    defer { worker.signal(SIGKILL) }
+    try expectTimeout([], endsWith: "no reply within 1 s\(advice)")
+    try expectTimeout(["--lines"], endsWith: "record 1: no reply in time\(advice)")
+  }
+
   @Test func `exits with 66 and sends nothing when a file cannot be read`() throws {
     let queue = try emptyQueue()
     let result = try call(queue, "-f", TestEnvironment.binary, "-f", "/nonexistent")
