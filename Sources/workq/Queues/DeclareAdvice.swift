@@ -30,8 +30,34 @@ enum DeclareAdvice {
       + "(to share it, add --recreate)"
   }
 
-  /// Returns a warning if `--recreate` takes safeguards of the default queue, or of a failed queue, away.
+  /// Returns a warning if `--recreate` ends dead-lettering, or takes safeguards of the default queue or a failed queue away.
   static func lostSafeguardsWarning(replacing old: Queue, by new: Queue) -> String? {
+    let deadLetterLoss: String? = lostDeadLetterOption(replacing: old, by: new).map {
+      "its \($0), so the broker discards the tasks that would have become dead letters (to keep them, add that again)"
+    }
+    let losses: [String] = [lostSafeguards(replacing: old, by: new), deadLetterLoss].compactMap(\.self)
+    return losses.isEmpty
+      ? nil : "with these options, '\(new.name)' loses \(losses.joined(separator: ", and "))"
+  }
+
+  /// Returns the options by which the old queue dead-letters its tasks, if the new queue lacks the exchange or the key.
+  static func lostDeadLetterOption(replacing old: Queue, by new: Queue) -> String? {
+    let names: [String] = ["x-dead-letter-exchange", "x-dead-letter-routing-key"]
+    guard let exchange = old.arguments[names[0]]?.text,
+      names.contains(where: { old.arguments[$0] != nil && new.arguments[$0] == nil })
+    else { return nil }
+    guard exchange.isEmpty else {
+      let assignments: [String] = names.compactMap { name in old.arguments[name]?.text.map { "\(name)=\($0)" }
+      }
+      return assignments.map { "--arg \(Quoted.escaped(Quoted.shellWord($0)))" }.joined(separator: " ")
+    }
+    // A long name can hide the routing key.
+    guard let target = old.arguments[names[1]]?.text, target != RelatedQueueNames(of: old.name).failedQueue
+    else { return "--dead-letter" }
+    return "--dead-letter=\(Quoted.escaped(Quoted.shellWord(target)))"
+  }
+
+  private static func lostSafeguards(replacing old: Queue, by new: Queue) -> String? {
     func hasNoDeliveryLimit(_ queue: Queue) -> Bool {
       queue.arguments["x-delivery-limit"]?.integer.map { $0 < 0 || $0 >= unreachableDeliveryLimit } == true
     }
@@ -48,8 +74,7 @@ enum DeclareAdvice {
     if refusesWhenFull(old), !refusesWhenFull(new) { dangers.append("a length limit") }
     guard !dangers.isEmpty else { return nil }
     return
-      "with these options, '\(new.name)' loses its safeguards against \(dangers.joined(separator: " and ")) (see THE "
-      + "DEFAULT QUEUE in 'man workq-queues')"
+      "its safeguards against \(dangers.joined(separator: " and ")) (see THE DEFAULT QUEUE in 'man workq-queues')"
   }
 
   /// Returns the warning about a quorum queue with `x-expires`.

@@ -78,9 +78,12 @@ struct Recreate {
   private func confirm(deletesQueue: Bool, isInterrupted: Bool) throws(Failure) {
     var effects: [String] = []
     if deletesQueue {
+      let deadLetterOption: String? = plan.oldQueue.flatMap {
+        DeclareAdvice.lostDeadLetterOption(replacing: $0, by: plan.declaration)
+      }
       effects.append(
-        "its bindings and its old properties go; its tasks stay, but a new task can be lost unless you stop its publishers first"
-      )
+        "its bindings and its old properties go\(deadLetterOption.map { ", including \($0)" } ?? "")")
+      effects.append("its tasks stay, but a new task can be lost unless you stop its publishers first")
     }
     if isInterrupted {
       effects.append("'\(plan.temporaryName)' is deleted after its tasks have moved to '\(plan.name)'")

@@ -51,6 +51,38 @@ import Testing
     try expect(host.broker.taskCount(in: "q"), equals: 1)
   }
 
+  @Test(arguments: [
+    ("--dead-letter", "--dead-letter"), ("--type classic --dead-letter=dead", "--dead-letter=dead"),
+    ("--type quorum --arg x-dead-letter-exchange=dlx", "--arg x-dead-letter-exchange=dlx"),
+    (
+      "--type classic --arg x-dead-letter-routing-key=k --arg x-dead-letter-exchange=dlx",
+      "--arg x-dead-letter-exchange=dlx --arg x-dead-letter-routing-key=k"
+    ),
+  ])
+  func `the warning and the question name the option for dead letters that would go`(
+    old: String, lost: String
+  )
+    throws
+  {
+    try host.sh("workq declare q \(old)")
+    let change = ["declare", "q", "--type", "quorum", "--max-length", "9", "--recreate"]
+    let run = try Program.workq(change).at(host.broker).inTerminal().start()
+    try run.waitForOutput("old properties go, including \(lost);")
+    try run.type("n\n")
+    try expect(run.end().status, equals: 78)
+    let forced = try Program.workq(change + ["--force", "--quiet"]).at(host.broker).succeed()
+    #expect(forced.error.contains("its \(lost), so the broker discards"), "\(forced.error)")
+    let kept = try host.sh(
+      "workq declare p \(old); workq declare p --type classic --dead-letter --recreate -f")
+    #expect(!kept.error.contains("the broker discards"), "\(kept.error)")
+  }
+
+  @Test func `the loss of only the routing key for dead letters is named, too`() throws {
+    let declare = "workq declare q --type classic --arg x-dead-letter-exchange=dlx"
+    let result = try host.sh("\(declare) --arg x-dead-letter-routing-key=k; \(declare) --recreate --force")
+    #expect(result.error.contains("x-dead-letter-routing-key=k, so the broker discards"), "\(result.error)")
+  }
+
   @Test func `the question says what the new queue will be`() throws {
     try host.sh("workq declare q --type classic")
     let untyped = try Self.hasDefaultQueue() ? "the default queue, of the type quorum," : "a classic queue"
