@@ -90,7 +90,12 @@ struct RecreatePlan {
   }
 
   func refusal(forRefilledQueue queue: String) -> Failure {
-    refusal(.temporaryFailure, "'\(queue)' does not stay empty and unused (stop its publishers and workers)")
+    // AMQP cannot count the tasks that have fallen due, and that the broker is still dead-lettering to the work queue.
+    let dueTaskAdvice: String =
+      queue == name ? "if many retries or delayed tasks are falling due, repeat the command; otherwise, " : ""
+    return refusal(
+      .temporaryFailure,
+      "'\(queue)' does not stay empty and unused (\(dueTaskAdvice)stop its publishers and workers)")
   }
 
   func refusal(forDelayedRetriesIn queue: String) -> Failure {

@@ -128,7 +128,10 @@ import Testing
       result.error.contains(
         "; the tasks are in '\(fixture.queue)' (to finish, correct that, and run: workq declare"),
       "\(result.error)")
-    #expect(result.error.contains("stop its publishers"), "\(result.error)")
+    #expect(
+      result.error.contains(
+        "delayed tasks are falling due, repeat the command; otherwise, stop its publishers"),
+      "\(result.error)")
     try expect(exists(fixture.temporary), equals: false)
     let tasks = try fixture.sh("workq peek $q --count all --json | jq -r .body | grep -v new").outputLines
     #expect(tasks == fixture.tasks)
