@@ -20,7 +20,9 @@ struct Channel {
 
   /// The highest channel number that most connections use, and that a pipelined log-in offers as `channel_max`.
   static let maxNumber: amqp_channel_t = 9
-  /// The highest channel number for `Connection.setAsideTaskChannel()`, which is RabbitMQ's default `channel_max`.
+  /// The highest channel number for `Connection.setAsideTaskChannel()`, unless the broker's `channel_max` is lower.
+  ///
+  /// That setting's default is 2047 up to RabbitMQ 4.4.0, and 256 from 4.4.1 on.
   static let maxFurtherNumber: amqp_channel_t = 2047
 
   let number: amqp_channel_t

@@ -5,12 +5,12 @@ internal import SystemSupport
 ///
 /// A channel that is set aside stays open and keeps its deliveries. They can only be requeued, all at once.
 extension Connection {
-  /// Whether `channel_max` permits a further channel; a limit of the user may still make the broker close the connection.
-  package var canSetAsideTaskChannel: Bool { highestChannelNumber < login.channelMax }
+  /// How many further channels `channel_max` permits; a limit of the user may still make the broker close the connection.
+  package var furtherChannelCount: Int { max(0, Int(login.channelMax) - Int(highestChannelNumber)) }
 
   /// Continues with a new task channel; the old channel must have no consumer, and await no response.
   package func setAsideTaskChannel() {
-    assert(canSetAsideTaskChannel, "a further channel needs a number")
+    assert(furtherChannelCount > 0, "a further channel needs a number")
     assert(
       taskChannel.responseDeadline == .never, "a response on a channel that is set aside would be ignored")
     setAsideChannelNumbers.append(taskChannel.number)

@@ -354,9 +354,9 @@ struct QueueScan {
       phase = .awaitingLastAcks
       return
     }
-    isChannelEnding =
-      connection.canSetAsideTaskChannel
-      && channels.isChannelFull(unackedCount: unacked.count, hasManyConsumers: minPrefetch > 0)
+    isChannelEnding = channels.isChannelFull(
+      unackedCount: unacked.count, unreadCount: expectedCount - receivedCount,
+      furtherChannelCount: connection.furtherChannelCount, hasManyConsumers: minPrefetch > 0)
     var prefetch = prefetch(forTaskCount: taskCount)
     if needsMoreTasks { prefetch = min(prefetch, max(maxPrefetch, minPrefetch)) }
     // A further channel can make the broker close the connection, and lose the acks that it has buffered. The

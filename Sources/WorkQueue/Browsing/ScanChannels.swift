@@ -5,7 +5,7 @@
 struct ScanChannels {
   /// The number of single acks from which their cost matters.
   static let manySingleAcks: Int = 100
-  /// The number of unacked tasks from which a channel is set aside.
+  /// The number of unacked tasks from which a channel is set aside, if the broker permits enough channels.
   private static let fullChannelTaskCount: Int = 2000
 
   /// Whether further channels may be used, which is only worthwhile if many tasks may be acked.
@@ -19,9 +19,13 @@ struct ScanChannels {
   ///
   /// A prefetch must not grow even before the first ack, because a consumer cannot be cancelled until it is full. If the
   /// chosen tasks are at the end of the queue, they would all go to one consumer behind all other tasks.
-  func isChannelFull(unackedCount: Int, hasManyConsumers: Bool) -> Bool {
-    guard isEnabled else { return false }
-    let hasManyTasks = unackedCount >= Self.fullChannelTaskCount
+  ///
+  /// If channels are scarce, each takes an equal share of the tasks, because the last one would otherwise get all the rest.
+  func isChannelFull(unackedCount: Int, unreadCount: Int, furtherChannelCount: Int, hasManyConsumers: Bool)
+    -> Bool
+  {
+    guard isEnabled, furtherChannelCount > 0 else { return false }
+    let hasManyTasks = unackedCount >= max(Self.fullChannelTaskCount, unreadCount / furtherChannelCount)
     return singleAckCount >= Self.manySingleAcks
       ? hasManyTasks || hasManyConsumers : hasManyTasks && hasManyConsumers
   }
