@@ -100,6 +100,8 @@ import Testing
     for days in [40, 50] {
       let queue = try #require(DelayQueue(name: delayQueue(of: "q", by: .seconds(days * 86_400))))
       try connection.perform(.declare(queue.declaration))
+      // This lists the queue, so that `purge --all` finds it.
+      try workq("declare \(queue.name)").succeed()
       try workq("publish -q q --delay \(days)d task").succeed()
     }
     let warningCounts = try (1...11).map { _ in
