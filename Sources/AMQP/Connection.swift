@@ -123,6 +123,9 @@ package final class Connection {
     return connection
   }
 
+  /// Opens a further connection with this connection's address and options; this connection may have ended.
+  package func openAnother() throws(AMQPError) -> Connection { try .open(to: address, options: options) }
+
   /// Waits until the log-in is complete; the first signal ends the wait with `interrupted`.
   package func waitUntilOpen() throws(AMQPError) {
     while !isOpen {
@@ -224,6 +227,8 @@ package final class Connection {
   /// The product and version that the broker reports, such as "RabbitMQ 3.10.8"; empty until `connection.start`
   /// arrives.
   package var serverVersion: String { login.serverVersion }
+  /// The version of RabbitMQ, or nil for another broker, and until `connection.start` arrives.
+  package var brokerVersion: BrokerVersion? { BrokerVersion(serverVersion: serverVersion) }
 
   // MARK: Closing
 

@@ -40,12 +40,12 @@ extension Connection {
   package func probe<Result>(
     aboutQueue queue: String, _ body: (Connection) throws(AMQPError) -> Result
   ) throws(AMQPError) -> Result {
-    guard let version = BrokerVersion(serverVersion: serverVersion),
+    guard let version = brokerVersion,
       UnencodableReply(aboutQueue: queue, in: address.vhost, on: version) != nil
     else { return try body(self) }
     let spare: Connection
     do throws(AMQPError) {
-      spare = try .open(to: address, options: options)
+      spare = try openAnother()
     } catch {
       guard error.kind == .connectionRefused else { throw error }
       return try body(self)

@@ -94,7 +94,7 @@ struct AckBuffer {
   private static func needsTransaction(_ settlements: [Delivery.Settlement], on connection: Connection)
     -> Bool
   {
-    let isRabbitMQ: Bool = BrokerVersion(serverVersion: connection.serverVersion) != nil
+    let isRabbitMQ: Bool = connection.brokerVersion != nil
     return isRabbitMQ && settlements.count { $0.disposition == .nackRequeue } >= minTransactionNackCount
   }
 

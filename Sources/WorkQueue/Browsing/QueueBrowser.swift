@@ -88,7 +88,7 @@ package final class QueueBrowser {
     }
     // The tasks of the last reader are back, and the next reader need not wait for tasks that will all be gone.
     if options.takesEveryVisitedTask, options.filter.maxCount == nil { try lock.release(on: connection) }
-    let version = BrokerVersion(serverVersion: connection.serverVersion)
+    let version = connection.brokerVersion
     let readyCount = Int(status.readyCount)
     self.options = options
     self.report = report
@@ -317,7 +317,7 @@ package final class QueueBrowser {
     let deadline = Instant.after(Self.channelLimitTimeout)
     while true {
       do throws(AMQPError) {
-        var connection = try Connection.open(to: sourceConnection.address, options: sourceConnection.options)
+        var connection = try sourceConnection.openAnother()
         if case .held = lock {
           lock = try .acquire(for: options.source, on: &connection) { report(.waitingForLock) }
         }

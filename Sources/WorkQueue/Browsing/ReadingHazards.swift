@@ -14,7 +14,7 @@ struct ReadingHazards {
 
   /// Probes a queue, unless the answer cannot matter or the queue is a retry, delay or failed queue of workq.
   init(of name: String, status: Queue.Status, on connection: Connection) throws(AMQPError) {
-    let version = BrokerVersion(serverVersion: connection.serverVersion)
+    let version = connection.brokerVersion
     let countsRequeues = version?.countsEveryRequeue == true
     guard !RelatedQueueNames.isRelatedQueue(name), countsRequeues || status.consumerCount == 0 else { return }
     let queue: Queue

@@ -13,7 +13,7 @@ struct ScanRequeue {
   private var connection: Connection { queue.connection }
   private var rpcTimeout: Duration { connection.options.rpcTimeout }
   private var closesChannels: Bool {
-    BrokerVersion(serverVersion: connection.serverVersion)?.countsEveryRequeue == true
+    connection.brokerVersion?.countsEveryRequeue == true
   }
 
   /// Requeues the tasks, and waits until the broker has applied that, and the `ackCount` acks that were sent before.

@@ -337,7 +337,7 @@ package struct QueueWorkers: Sendable {
   /// Replaces a blocked connection, because a broker with an alarm reads nothing after a connection's first publish.
   static func reconnectIfBlocked(_ connection: inout Connection) throws(AMQPError) {
     guard connection.blockedReason != nil else { return }
-    connection = try Connection.open(to: connection.address, options: connection.options)
+    connection = try connection.openAnother()
   }
 }
 

@@ -104,7 +104,7 @@ extension Outbox {
       if let expiration { message.properties.expiration = expiration }
       if refusedUserIDs.contains(message.properties.userID) { message.properties.userID = nil }
       if publish.envelope.hasSavedDeliveryTime {
-        message.removeDeliveryTime(ifObeyedBy: BrokerVersion(serverVersion: connector.serverVersion))
+        message.removeDeliveryTime(ifObeyedBy: connector.brokerVersion)
       }
       send(publish, as: message)
     } else {
@@ -159,7 +159,7 @@ extension Outbox {
   /// one.
   private func mustWaitForNewChannel(_ destination: DestinationState) -> Bool {
     guard destination.isBackingOff, !backlog.window.isEmptyExceptUnresponsive else { return false }
-    return BrokerVersion(serverVersion: connector.serverVersion)?.keepsNackingAfterLeaderLoss == true
+    return connector.brokerVersion?.keepsNackingAfterLeaderLoss == true
   }
 
   /// Closes the channel, so that the next message is sent on a new channel.

@@ -284,7 +284,7 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   /// Tells `newDelayQueues` about the declare of a delay queue, if the broker's version needs that.
   private mutating func recordIfDelayQueue(_ request: QueueRequest, response: QueueResponse) {
     guard case .declare(let queue, _) = request, let delayQueue = DelayQueue(name: queue.name),
-      BrokerVersion(serverVersion: connector.serverVersion)?.appliesQueueTTLLate == true
+      connector.brokerVersion?.appliesQueueTTLLate == true
     else { return }
     if newDelayQueues == nil { newDelayQueues = NewDelayQueues() }
     newDelayQueues?.recordDeclare(of: delayQueue, response: response, at: .now)

@@ -32,9 +32,9 @@ package struct DeletionProbe {
   /// Tests a queue, whose `declaration` has the arguments that `QueueLifetimeProbe` has learnt.
   package static func inspect(_ declaration: Queue, near other: Connection) throws -> Finding {
     let probe = DeletionProbe(
-      queue: declaration.name, connection: try .open(to: other.address, options: other.options))
+      queue: declaration.name, connection: try other.openAnother())
     defer { probe.connection.close() }
-    let version = BrokerVersion(serverVersion: other.serverVersion)
+    let version = other.brokerVersion
     do {
       try probe.run(testing: version?.supportsDelayedRetry == true ? testableRequeues(in: declaration) : [])
       return .empty

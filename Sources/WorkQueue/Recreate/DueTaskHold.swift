@@ -22,7 +22,7 @@ package struct DueTaskHold {
     queues: [QueueFamily.Member], near other: Connection, isDueSoon: (Message, QueueFamily.Member) -> Bool,
     reportWait: (String) -> Void
   ) throws(AMQPError) {
-    connection = try .open(to: other.address, options: other.options)
+    connection = try other.openAnother()
     // A reader would return its tasks at any moment. All locks come first, because a refusal can replace the connection.
     for queue in queues {
       let lock = try ReadingLock.acquire(for: queue.name, on: &connection) { reportWait(queue.name) }
@@ -49,7 +49,7 @@ package struct DueTaskHold {
   package func release() throws(AMQPError) {
     defer { connection.close() }
     // Up to RabbitMQ 4.2, the end of the channel keeps the order. Later, it would count as a failed delivery.
-    guard BrokerVersion(serverVersion: connection.serverVersion)?.countsEveryRequeue == false else { return }
+    guard connection.brokerVersion?.countsEveryRequeue == false else { return }
     try connection.requeueOldestSetAsideChannel(byClosing: false)
   }
 

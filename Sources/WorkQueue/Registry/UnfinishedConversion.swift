@@ -61,7 +61,7 @@ package struct UnfinishedConversion: Equatable {
       } catch  where error.kind != .interrupted {
         conversions.append(UnfinishedConversion(queue: queue, state: .unreadable(error)))
         // The broker may have closed the connection, or may never respond to the pending request.
-        connection = try .open(to: connection.address, options: connection.options)
+        connection = try connection.openAnother()
       }
     }
     return conversions
@@ -87,7 +87,7 @@ package struct UnfinishedConversion: Equatable {
       // This is usual for a classic queue whose node is down. A quorum queue without a leader responds instead,
       // but with a count of zero, so such a leftover can pass for empty.
       state = .unidentified(error)
-      connection = try .open(to: connection.address, options: connection.options)
+      connection = try connection.openAnother()
     }
     return UnfinishedConversion(queue: queue, state: state, taskCount: taskCount)
   }

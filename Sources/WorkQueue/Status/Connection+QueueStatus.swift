@@ -29,7 +29,7 @@ extension Connection {
     do throws(AMQPError) {
       // `basic.get` would requeue the same first task at each stall of the leader, until the delivery limit drops that task.
       if status.mayBeFalselyEmpty,
-        BrokerVersion(serverVersion: connection.serverVersion)?.limitsNacksByDefault == true
+        connection.brokerVersion?.limitsNacksByDefault == true
       {
         let newStatus = try connection.status(ofQueue: name, retryTimeout: Self.slowLeaderTimeout)
         guard newStatus?.readyCount == 0, newStatus?.consumerCount == 0 else { return newStatus }
@@ -48,7 +48,7 @@ extension Connection {
       case .unsupported, .unavailable, .timedOut: break
       default: throw error
       }
-      connection = try .open(to: connection.address, options: connection.options)
+      connection = try connection.openAnother()
       // A stream and a queue with a single active consumer refuse `basic.get`, so their status cannot be verified.
       if error.kind == .unsupported { return status }
       throw AMQPError(.unavailable, operation: error.operation, detail: error.detail)

@@ -82,7 +82,7 @@ package struct QueueStatusReader {
       let isAnyQueueUnavailable = responses.values.contains {
         if case .failure(let error) = $0 { error.kind == .unavailable } else { false }
       }
-      if isAnyQueueUnavailable { connection = try .open(to: connection.address, options: connection.options) }
+      if isAnyQueueUnavailable { connection = try connection.openAnother() }
     }
   }
 

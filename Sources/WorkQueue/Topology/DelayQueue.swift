@@ -140,7 +140,7 @@ package struct DelayQueue: Hashable, Sendable {
 
   /// Returns whether the queue has a delivery limit that counts readings, as those of workq 3.1 have; true if that is hidden.
   func checkLimitsReadings(on connection: Connection) throws(AMQPError) -> Bool {
-    guard week == nil, BrokerVersion(serverVersion: connection.serverVersion)?.limitsNacksByDefault == true
+    guard week == nil, connection.brokerVersion?.limitsNacksByDefault == true
     else {
       return false
     }

@@ -45,7 +45,7 @@ package final class NewQueueGuard {
   /// The next `advance()` starts its flush.
   package func add(_ queue: String, createdOn connection: Connection) {
     // Other brokers have no quorum queues to flush with, and nothing is known about their buffers.
-    guard BrokerVersion(serverVersion: connection.serverVersion) != nil else { return }
+    guard connection.brokerVersion != nil else { return }
     var queues = nextBatch.take()?.queues ?? []
     queues.insert(queue)
     nextBatch = Batch(

@@ -330,7 +330,7 @@ extension Connection {
         } catch {
           guard !error.isTransient else { throw error }
           if error.kind == .unsupported {
-            connection = try .open(to: connection.address, options: connection.options)
+            connection = try connection.openAnother()
           }
           setup.recordResponse(error: error)
         }

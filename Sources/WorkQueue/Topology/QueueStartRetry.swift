@@ -30,7 +30,7 @@ package struct QueueStartRetry {
         connection.options.logVerbose("\(error.fullDescription); trying again")
         connection.close()
         EventLoop.wait(until: .after(delay))
-        connection = try .open(to: connection.address, options: connection.options)
+        connection = try connection.openAnother()
       }
     }
   }

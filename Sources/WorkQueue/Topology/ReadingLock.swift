@@ -62,7 +62,7 @@ package enum ReadingLock: Equatable {
       return .success(try connection.perform(request))
     } catch {
       if error.isCausedByRequest {
-        connection = try .open(to: connection.address, options: connection.options)
+        connection = try connection.openAnother()
       } else if [.connectionLost, .timedOut, .interrupted].contains(error.kind) {
         throw error
       }

@@ -60,6 +60,7 @@ package struct ReconnectingConnection: ~Copyable {
   var canPublish: Bool { connection != nil && (isPipelined || isOpen) }
   /// The broker's product and version, which is empty until `connection.start` has arrived.
   var serverVersion: String { connection?.serverVersion ?? "" }
+  var brokerVersion: BrokerVersion? { connection?.brokerVersion }
 
   /// Returns whether there is another broker that has not failed since the last success.
   ///

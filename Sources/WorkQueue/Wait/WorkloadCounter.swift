@@ -203,7 +203,7 @@ final class WorkloadCounter {
   ///
   /// The broker logs an error for each call.
   func mayDelayRetries(in queue: String) throws(AMQPError) -> Bool {
-    guard BrokerVersion(serverVersion: connection.serverVersion)?.supportsDelayedRetry == true else {
+    guard connection.brokerVersion?.supportsDelayedRetry == true else {
       return false
     }
     // The type of a queue with a long name cannot be detected.

@@ -87,7 +87,7 @@ struct DeleteConditions {
 
   /// Returns a second connection if the limits permit one, because an alarm blocks a connection that publishes a request.
   private func openConnectionForAsking(near connection: Connection) -> Connection {
-    (try? Connection.open(to: connection.address, options: connection.options)) ?? connection
+    (try? connection.openAnother()) ?? connection
   }
 
   private func checkNoTaskIsHeld(by workers: QueueWorkers, or state: String, on connection: Connection) throws

@@ -130,7 +130,7 @@ struct FilteredPurge {
       }
       // The channels of this scan would count towards the user's limit during the next one.
       browser.sourceConnection.close(within: Move.closeTimeout)
-      connection = try Connection.open(to: connection.address, options: connection.options)
+      connection = try connection.openAnother()
     }
     return outcome
   }

@@ -105,7 +105,7 @@ struct Declare {
 
   /// Prints the warnings of `DeclareAdvice` once, because all named queues get the same properties.
   func warnAboutProperties(of names: [String], on connection: Connection) {
-    guard let version = BrokerVersion(serverVersion: connection.serverVersion) else { return }
+    guard let version = connection.brokerVersion else { return }
     guard let name = names.first, queueSettings.declaration(named: name) != nil else { return }
     let queue: Queue = queueSettings.request(named: name, preferredType: nil).newDeclaration(on: version)
     for warning in DeclareAdvice.warnings(for: queue, on: version) { console.warning(warning) }
@@ -129,7 +129,7 @@ struct Declare {
     if let delayQueue {
       // A delay queue gets the properties that its name implies, and not the options' properties. Otherwise it would
       // not dead-letter its tasks to the work queue.
-      let version = BrokerVersion(serverVersion: connection.serverVersion)
+      let version = connection.brokerVersion
       let isClassic: Bool = queueSettings.type == .classic
       // An existing queue may be older than this version of workq, or of RabbitMQ.
       let existing: Queue? = try (isNew || isClassic ? [] : delayQueue.knownDeclarations(on: version)).first {
@@ -175,7 +175,7 @@ struct Declare {
   private func warnAboutPowerCuts(inNewQueue name: String, on connection: Connection) throws(AMQPError) {
     let request: WorkQueueRequest = queueSettings.request(named: name, preferredType: nil)
     guard request.excludesDefaultQueue, request.queue.arguments.queueType == nil,
-      BrokerVersion(serverVersion: connection.serverVersion)?.classicQueuesSkipFsync == true,
+      connection.brokerVersion?.classicQueuesSkipFsync == true,
       try connection.revealedType(ofQueue: name) != .quorum
     else { return }
     console.warning(DeclareAdvice.powerCutWarning(forClassicQueue: name))
@@ -190,7 +190,7 @@ struct Declare {
       DeclareAdvice.zeroLimitWarning(forNew: queue) ?? DeclareAdvice.dropHeadWarning(forNew: queue)
     if isNew, let dropWarning { console.warning(dropWarning) }
     let classicWarning = DeclareAdvice.restartWarning(ifClassic: queue)
-    let version = BrokerVersion(serverVersion: connection.serverVersion)
+    let version = connection.brokerVersion
     let quorumWarnings = [
       queue.arguments["x-expires"].map { _ in DeclareAdvice.expiryWarning(forQuorumQueue: queue.name) },
       isNew ? DeclareAdvice.refusedCopyWarning(ifQuorum: queue, on: version) : nil,
@@ -202,7 +202,7 @@ struct Declare {
   }
 
   private func warnIfConsumerTimeoutIsIgnored(forExistingQueue name: String, on connection: Connection) {
-    guard let version = BrokerVersion(serverVersion: connection.serverVersion),
+    guard let version = connection.brokerVersion,
       let queue = queueSettings.declaration(named: name),
       let warning = DeclareAdvice.consumerTimeoutWarning(
         forExisting: queue, in: connection.address.vhost, on: version)
@@ -225,7 +225,7 @@ struct Declare {
   /// Asks the broker for the type of a queue; an error is only described, because `--verbose` changes no exit code.
   private func fetchTypeDescription(of name: String, on connection: Connection) -> String {
     // Another broker might accept the probe's consumer, and so delete an auto-delete queue.
-    guard BrokerVersion(serverVersion: connection.serverVersion) != nil else { return "unknown" }
+    guard connection.brokerVersion != nil else { return "unknown" }
     do throws(AMQPError) {
       return try connection.detectType(ofQueue: name)?.rawValue ?? "unknown"
     } catch {

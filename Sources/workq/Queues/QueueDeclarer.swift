@@ -11,7 +11,7 @@ struct QueueDeclarer {
   ///
   /// `connection` is replaced if the broker closes it to refuse a declaration.
   func declare(on connection: inout Connection) throws -> Queue {
-    let version = BrokerVersion(serverVersion: connection.serverVersion)
+    let version = connection.brokerVersion
     var mismatches: [PropertyMismatch] = []
     var lastError: AMQPError?
     for declaration in request.acceptedDeclarations(on: version) {
@@ -28,7 +28,7 @@ struct QueueDeclarer {
         // A reply that the broker cannot encode may be a mismatch, too.
         guard error.mayBeCausedByName || request.mayFallBack(from: declaration, after: error) else { break }
         if error.kind != .preconditionFailed {
-          connection = try .open(to: connection.address, options: connection.options)
+          connection = try connection.openAnother()
         }
       }
     }
@@ -47,7 +47,7 @@ struct QueueDeclarer {
     let queue: Queue = request.queue
     let existingType: QueueType? = try connection.revealedType(ofQueue: queue.name)
     let difference: QueueDifference
-    let version = BrokerVersion(serverVersion: connection.serverVersion)
+    let version = connection.brokerVersion
     // A declaration without a type can fit a quorum work queue, by the virtual host's default type. It cannot fit a failed
     // queue, whose arguments come only with the type quorum.
     let needsType: Bool =
@@ -86,7 +86,7 @@ extension Connection {
   /// Returns the type of a queue, or nil if the broker does not reveal it to this user, or under this name.
   func revealedType(ofQueue name: String) throws(AMQPError) -> QueueType? {
     // Another broker might accept the probe's consumer, and so delete an auto-delete queue.
-    guard BrokerVersion(serverVersion: serverVersion) != nil else { return nil }
+    guard brokerVersion != nil else { return nil }
     do throws(AMQPError) {
       return try probe(aboutQueue: name) { (connection) throws(AMQPError) in
         try connection.detectType(ofQueue: name)

@@ -159,7 +159,7 @@ extension Settings {
     for item in items {
       // The broker may have closed the connection because of the previous item's queue.
       if hasPreviousItemFailed {
-        connection = try Connection.open(to: connection.address, options: connection.options)
+        connection = try connection.openAnother()
       }
       hasPreviousItemFailed = false
       do {

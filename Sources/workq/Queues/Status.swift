@@ -85,7 +85,7 @@ struct Status {
   private func refresh(_ workerConnection: inout Connection?, near connection: Connection) throws(AMQPError) {
     let wasOpen = workerConnection != nil
     do throws(AMQPError) {
-      if !wasOpen { workerConnection = try .open(to: connection.address, options: connection.options) }
+      if !wasOpen { workerConnection = try connection.openAnother() }
       while try workerConnection?.nextEvent(within: .zero) != nil {}
     } catch  where error.kind != .interrupted {
       output.console.debug("cannot ask the workers: \(error.detail)")

@@ -13,7 +13,7 @@ struct DueTasks {
     let queues: [QueueFamily.Member] = try findQueues(near: connection)
     // Like the hold, the question for the type needs the permission to read a queue.
     for queue in queues { _ = try connection.detectType(ofQueue: queue.name) }
-    return queues.isEmpty ? nil : try .open(to: connection.address, options: connection.options)
+    return queues.isEmpty ? nil : try connection.openAnother()
   }
 
   /// Holds the tasks that are due soon, or whose time is unknown; nil if no retry or delay queue has tasks.

@@ -34,7 +34,7 @@ struct EmptyQueueDeleter {
     // A quorum queue refuses the conditions by closing the connection.
     let deleting: Connection =
       queue.arguments.queueType == .classic
-      ? connection : try .open(to: connection.address, options: connection.options)
+      ? connection : try connection.openAnother()
     defer { if deleting !== connection { deleting.close() } }
     do throws(AMQPError) {
       try deleting.perform(.delete(queue.name, ifUnused: true, ifEmpty: true))

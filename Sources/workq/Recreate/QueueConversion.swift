@@ -212,7 +212,7 @@ final class QueueConversion {
       if error is AMQPError {
         // Only the end of the connection returns the tasks that a failed move holds.
         connection.close()
-        connection = try .open(to: connection.address, options: connection.options)
+        connection = try connection.openAnother()
         _ = try RecreateLock(for: plan.name, on: connection)
       }
       guard try connection.status(ofQueue: plan.temporaryName) != nil else { return true }

@@ -178,7 +178,7 @@ struct RecreateChecks {
   /// The workers of a failed queue's work queue count, too, because they park tasks in it.
   func checkUnused(near connection: Connection) throws {
     // An alarm blocks a connection that has published a request.
-    var asking: Connection = try .open(to: connection.address, options: connection.options)
+    var asking: Connection = try connection.openAnother()
     defer { asking.close() }
     for queue in [plan.name, RelatedQueueNames.workQueue(ofFailedQueue: plan.name)].compactMap(\.self) {
       if try checkIsInUse(queue, on: &asking) { throw plan.refusal(forQueueInUse: queue) }

@@ -21,7 +21,7 @@ struct RecreatePlan {
     self.settings = settings
     self.name = name
     address = connection.address
-    version = BrokerVersion(serverVersion: connection.serverVersion)
+    version = connection.brokerVersion
     request = try Declare(settings: settings).request(named: name)
     newType = declaration.arguments.queueType
   }

@@ -115,7 +115,7 @@ struct TaskOverview {
     if failure == nil { failure = newFailure } else { console.warning(newFailure.message) }
     // The broker may have closed the connection, and otherwise the connection still has the queue's lock.
     connection.close()
-    connection = try .open(to: connection.address, options: connection.options)
+    connection = try connection.openAnother()
   }
 
   private mutating func read(_ queue: SearchedQueue, on connection: inout Connection) throws(AMQPError) {

@@ -19,7 +19,7 @@ struct WorkerSearch {
   init(queue: String, filter: TaskFilter, idSelection: IDSelection, near connection: Connection) {
     let workers: QueueWorkers
     do throws(AMQPError) {
-      var ownConnection = try Connection.open(to: connection.address, options: connection.options)
+      var ownConnection = try connection.openAnother()
       defer { ownConnection.close() }
       workers = try QueueWorkers.collect(forQueue: queue, on: &ownConnection)[0]
     } catch {

@@ -99,7 +99,7 @@ final class AckSender {
     guard shutdown.isUnderway else { return false }
     let hasManyTasks: Bool = tasks.heldCount + queue.pendingAcks.count > Connection.maxUnbufferedAcks
     guard hasManyTasks || exitCommitCount > 0 else { return false }
-    return ExitAckStrategy(on: BrokerVersion(serverVersion: connection.serverVersion)).usesFewCommits
+    return ExitAckStrategy(on: connection.brokerVersion).usesFewCommits
   }
 
   /// Returns whether to hold the deliveries now.

@@ -100,7 +100,7 @@ final class ConnectionManager {
   var hasReachedQueue: Bool { hasConsumed || (wasConnected && lastError?.mayBeCausedByStartingQueue != true) }
   /// How the worker keeps the consumer timeout of the current connection's broker from taking its tasks.
   var timeoutRemedy: ConsumerTimeout.Remedy? {
-    environment.options.timeoutRemedy(on: BrokerVersion(serverVersion: connector.serverVersion))
+    environment.options.timeoutRemedy(on: connector.brokerVersion)
   }
 
   // MARK: Connecting
@@ -164,7 +164,7 @@ final class ConnectionManager {
   /// Makes this connection's broker the one to which copies, outputs and the registry's records are published.
   func useForPublishing() {
     sourceBroker.select(
-      address: connection?.pinnedAddress, version: BrokerVersion(serverVersion: connector.serverVersion))
+      address: connection?.pinnedAddress, version: connector.brokerVersion)
     if let address = sourceBroker.address { registryWriter.brokerAddress = address }
   }
 
@@ -352,7 +352,7 @@ final class ConnectionManager {
     defer { connector.dropConnection() }
     guard let connection else { return true }
     let ackWait = ackSender.waitAtExit(
-      prefetch: prefetch, on: BrokerVersion(serverVersion: connection.serverVersion))
+      prefetch: prefetch, on: connection.brokerVersion)
     var hasQueueProcessedAcks = ackWait == nil
 
     func attemptClose(by deadline: Instant) -> Bool {
