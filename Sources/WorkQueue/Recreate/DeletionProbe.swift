@@ -11,8 +11,8 @@ internal import SystemSupport
 /// The second test needs an empty queue, because a reject can drop a real task at a delivery limit, and a further message
 /// can push one out of a full queue. The probe's messages expire, and workers drop them (`DelayedRetryRecreateTests`).
 package struct DeletionProbe {
-  package enum Finding: Equatable, Error {
-    case empty
+  /// A reason why the queue must not be deleted.
+  package enum Obstacle: Error {
     /// The queue has a task, or another consumer.
     case inUse
     /// The queue has not returned a requeued message at once, so it may hide tasks.
@@ -30,17 +30,13 @@ package struct DeletionProbe {
   private var operation: String { "test queue '\(queue)'" }
 
   /// Tests a queue, whose `declaration` has the arguments that `QueueLifetimeProbe` has learnt.
-  package static func inspect(_ declaration: Queue, near other: Connection) throws -> Finding {
-    let probe = DeletionProbe(
-      queue: declaration.name, connection: try other.openAnother())
+  ///
+  /// - Throws: An `Obstacle` unless the queue is empty and unused, or an `AMQPError`.
+  package static func checkIsEmpty(_ declaration: Queue, near other: Connection) throws {
+    let probe = DeletionProbe(queue: declaration.name, connection: try other.openAnother())
     defer { probe.connection.close() }
-    let version = other.brokerVersion
-    do {
-      try probe.run(testing: version?.supportsDelayedRetry == true ? testableRequeues(in: declaration) : [])
-      return .empty
-    } catch let finding as Finding {
-      return finding
-    }
+    let canDelay: Bool = other.brokerVersion?.supportsDelayedRetry == true
+    try probe.run(testing: canDelay ? testableRequeues(in: declaration) : [])
   }
 
   /// Returns the kinds of requeue that a policy can delay, except those that make the queue discard the message anyway.
@@ -54,7 +50,6 @@ package struct DeletionProbe {
     return arguments["x-delivery-limit"]?.integer == 0 ? [.nackRequeue] : [.rejectRequeue, .nackRequeue]
   }
 
-  /// Throws an `AMQPError`, or any `Finding` but `empty`.
   private func run(testing requeues: [Delivery.Disposition]) throws {
     if !requeues.isEmpty {
       // The broker would accept a blocked message when the alarm ends, long after this process.
@@ -77,7 +72,7 @@ package struct DeletionProbe {
     let status: Queue.Status? = try connection.status(
       ofQueue: queue, retryTimeout: connection.options.rpcTimeout)
     guard let status, status.consumerCount > 0 else { throw unavailable("the broker cannot count its tasks") }
-    guard status.readyCount == 0, status.consumerCount == 1 else { throw Finding.inUse }
+    guard status.readyCount == 0, status.consumerCount == 1 else { throw Obstacle.inUse }
   }
 
   private func checkReturnsAtOnce(after requeue: Delivery.Disposition) throws {
@@ -95,7 +90,7 @@ package struct DeletionProbe {
     if let last = try receiveMessage(by: deadline) { connection.settle(last.tag, as: .ack) }
     if next.isRedelivered { return }
     if mayHaveExpired { throw unavailable("the broker is too slow") }
-    throw Finding.delaysRequeues
+    throw Obstacle.delaysRequeues
   }
 
   // MARK: Messages and events
@@ -129,19 +124,19 @@ package struct DeletionProbe {
     throw connection.timeoutError(operation: operation)
   }
 
-  /// Returns the next event that is no finding, and no message of an earlier probe.
+  /// Returns the next event that is no obstacle, and no message of an earlier probe.
   private func nextEvent(by deadline: Instant) throws -> Event? {
     let event: Event? = try connection.nextEvent(gettingFrom: queue, within: deadline.remaining ?? .zero)
     switch event {
     case .delivered(let delivery) where !delivery.message.isDeletionProbe:
       // The end of the connection requeues the task.
-      throw Finding.inUse
+      throw Obstacle.inUse
     case .delivered(let delivery) where delivery.message.properties.messageID != messageID:
       connection.settle(delivery.tag, as: .ack)
       return try nextEvent(by: deadline)
     case .confirmed(_, _, accepted: false):
       // Only hidden tasks can fill a queue that has no ready task.
-      throw Finding.delaysRequeues
+      throw Obstacle.delaysRequeues
     case .blocked(let reason):
       throw unavailable("the broker blocks publishers: \(reason)")
     default:

@@ -41,8 +41,8 @@ package struct RecreateLock {
     }
   }
 
-  /// Returns whether `connection` is the one that has acquired the lock.
-  package func isHeld(by connection: Connection) -> Bool { connection === owner }
+  /// Returns whether `connection` is the one that has acquired this lock, so that no other run can have acted since.
+  package func isUnbroken(on connection: Connection) -> Bool { connection === owner }
 
   package func release() throws(AMQPError) { try owner.perform(.delete(queue.name)) }
 }

@@ -62,15 +62,19 @@ struct EmptyQueueDeleter {
     _ queue: Queue, on connection: Connection, hold: DueTaskHold?
   ) throws {
     let name: String = queue.name
-    let finding: DeletionProbe.Finding = try DeletionProbe.inspect(queue, near: connection)
-    if finding == .delaysRequeues { throw plan.refusal(forDelayedRetriesIn: name) }
+    do {
+      try DeletionProbe.checkIsEmpty(queue, near: connection)
+    } catch let obstacle as DeletionProbe.Obstacle {
+      throw obstacle == .inUse
+        ? plan.refusal(forRefilledQueue: name) : plan.refusal(forDelayedRetriesIn: name)
+    }
     try hold?.checkIsIntact(for: name)
     try checkLock(on: connection)
     let status: Queue.Status? = try connection.status(
       ofQueue: name, retryTimeout: connection.options.rpcTimeout)
-    guard finding == .empty, let status, !status.mayBeFalselyEmpty, status.readyCount == 0,
-      status.consumerCount == 0
-    else { throw plan.refusal(forRefilledQueue: name) }
+    guard let status, !status.mayBeFalselyEmpty, status.readyCount == 0, status.consumerCount == 0 else {
+      throw plan.refusal(forRefilledQueue: name)
+    }
 
     isDeletionPending = true
     let deleting: Connection = hold?.connection ?? connection
@@ -92,7 +96,7 @@ struct EmptyQueueDeleter {
   }
 
   private func checkLock(on connection: Connection) throws(Failure) {
-    guard lock.isHeld(by: connection) else {
+    guard lock.isUnbroken(on: connection) else {
       throw plan.refusal(
         .temporaryFailure, "the connection with its lock has ended, so another run may have begun")
     }

@@ -213,12 +213,15 @@ final class QueueConversion {
         // Only the end of the connection returns the tasks that a failed move holds.
         connection.close()
         connection = try connection.openAnother()
+        // This second lock ends with the connection. It keeps another run from deleting the queue that the tasks return to.
         _ = try RecreateLock(for: plan.name, on: connection)
       }
       guard try connection.status(ofQueue: plan.temporaryName) != nil else { return true }
       flushDefinition(of: plan.name)
       _ = try moveAll(from: plan.temporaryName, to: plan.name, isRecovering: true)
-      if lock.isHeld(by: connection) { try deleteTemporaryQueue() }
+      // Only a run whose first lock is unbroken deletes a queue, because the copies of a connection that has ended may
+      // still arrive. An empty temporary queue disturbs no command, and the next run deletes it.
+      if lock.isUnbroken(on: connection) { try deleteTemporaryQueue() }
       return true
     } catch {
       exitIfInterrupted()
