@@ -136,8 +136,17 @@ import Testing
   @Test func `runs more jobs than the soft limit on open files would allow`() throws {
     let queue = freshQueue()
     try publish((1...50).map { "\($0)" }, to: queue)
-    let script = "ulimit -S -n 64; exec \"$0\" work -q \"$1\" -j 50 --count 50 --quiet -- sleep 1"
-    let result = try shell(script, queue).run()
+    let gate = try NamedPipe()
+    let script = """
+      ulimit -S -n 64
+      exec "$0" work -q "$1" -j 50 --count 50 --output tagged -- sh -c 'echo running; read line <"$0"' "$2"
+      """
+    let worker = try shell(script, queue, gate.path).start()
+    // No command ends before the gate opens, so all of them run at once.
+    try worker.waitForOutput("running", count: 50)
+    try gate.write(String(repeating: "\n", count: 50))
+    let result = try worker.end()
     #expect(result.status == 0, "\(result.error)")
+    #expect(result.error.containsWhole("50 done"), "\(result.error)")
   }
 }
