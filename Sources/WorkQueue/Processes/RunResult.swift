@@ -91,7 +91,7 @@ package enum RunResult: Error, Equatable {
     case .noResult(let reason), .invalidTask(let reason), .unrunnable(let reason, _): reason
     case .callerGone: "nobody waits for the reply any more"
     case .attemptsExceeded(let count): "it has had \(count == 1 ? "1 attempt" : "\(count) attempts")"
-    case .workersDied(let startCount): "its workers died: \(startCount) unfinished starts"
+    case .workersDied: "its workers died"
     }
   }
 

@@ -34,7 +34,7 @@ import Testing
       kills += last.status == 137 ? 1 : 0
     } while last.status == 137 && kills < 40
     #expect(last.status == 1)
-    #expect(last.error.contains("its workers died: 5 unfinished starts"))
+    #expect(last.error.contains("its workers died"))
     // Workers record a task's starts after three redeliveries, and allow five unfinished starts. The number of kills
     // varies, because a killed worker may lose an ack.
     #expect((8...13).contains(kills))
@@ -43,6 +43,8 @@ import Testing
     #expect(Set(parked.map(\.text)) == ["killer"])
     let headers = parked.first?.properties["headers"] as? [String: Any]
     #expect(headers?["x-workq-starts"] as? Int == 5)
+    // The reason has no number, because the recorded starts are fewer than the deaths that the user has seen.
+    #expect(headers?["x-workq-reason"] as? String == "its workers died")
     #expect(headers?["x-workq-attempts"] as? Int == 5)
     #expect(headers?["x-delivery-count"] == nil)
   }
