@@ -67,8 +67,11 @@ extension Publish {
           settings.publish.input.delimiter = bytes
         },
         .flag(
-          "jsonl", common: true, summary: "Read one JSON object from each line",
-          details: "See INPUT in workq-json(7). Malformed lines are reported, and the others are published.",
+          "jsonl", common: true, summary: "Read workq's own JSON records, one from each line",
+          details: """
+            A record has a task's body and properties; see INPUT in workq-json(7). Malformed lines are \
+            reported, and the others are published. For other JSON lines, use --lines.
+            """,
           excludes: ["lines": "", "null": "", "delimiter": ""]
         ) {
           $0.publish.input.delimiter = [UInt8(ascii: "\n")]

@@ -33,11 +33,11 @@ enum DeclareAdvice {
   /// Returns a warning if `--recreate` ends dead-lettering, or takes safeguards of the default queue or a failed queue away.
   static func lostSafeguardsWarning(replacing old: Queue, by new: Queue) -> String? {
     let deadLetterLoss: String? = lostDeadLetterOption(replacing: old, by: new).map {
-      "its \($0), so the broker discards the tasks that would have become dead letters (to keep them, add that again)"
+      "loses its \($0), so the broker discards the tasks that would have become dead letters (to keep them, add that again)"
     }
     let losses: [String] = [lostSafeguards(replacing: old, by: new), deadLetterLoss].compactMap(\.self)
     return losses.isEmpty
-      ? nil : "with these options, '\(new.name)' loses \(losses.joined(separator: ", and "))"
+      ? nil : "with these options, '\(new.name)' \(losses.joined(separator: ", and "))"
   }
 
   /// Returns the options by which the old queue dead-letters its tasks, if the new queue lacks the exchange or the key.
@@ -67,14 +67,14 @@ enum DeclareAdvice {
     }
     var dangers: [String] = []
     if new.arguments.queueType != .quorum {
-      dangers.append("a power cut")
+      dangers.append("if the power fails")
     } else if hasNoDeliveryLimit(old), !hasNoDeliveryLimit(new) {
-      dangers.append("a delivery limit")
+      dangers.append("if they are requeued too often")
     }
-    if refusesWhenFull(old), !refusesWhenFull(new) { dangers.append("a length limit") }
+    if refusesWhenFull(old), !refusesWhenFull(new) { dangers.append("if it becomes full") }
     guard !dangers.isEmpty else { return nil }
     return
-      "its safeguards against \(dangers.joined(separator: " and ")) (see THE DEFAULT QUEUE in 'man workq-queues')"
+      "can lose tasks \(dangers.joined(separator: " or ")) (see THE DEFAULT QUEUE in 'man workq-queues')"
   }
 
   /// Returns the warning about a quorum queue with `x-expires`.

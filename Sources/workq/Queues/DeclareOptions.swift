@@ -122,7 +122,10 @@ extension Declare {
           apply: setWordArgument("x-queue-type", allowed: QueueSettings.types)),
         .value(
           "max-length", valueName: "n", common: true, summary: "Maximum number of waiting tasks",
-          details: "With 0, no task can wait. For no limit, leave the option out.",
+          details: """
+            A quorum queue can exceed it by a few hundred. With 0, no task can wait. For no limit, leave the \
+            option out.
+            """,
           apply: setIntegerArgument("x-max-length")),
         .value(
           "max-bytes", valueName: "size",

@@ -20,9 +20,9 @@ extension Work {
         workq retries the task, after a delay that doubles each time. After five attempts, workq parks the \
         task: it moves it to the failed queue, with headers that say why.
         If the worker dies, the broker redelivers its tasks to another worker. If the command cannot be run, \
-        the worker exits with 78. Outside a terminal, it does so only when it gets its first task. Without a \
-        command, workq only simulates work, as in RabbitMQ's tutorial: tasks are removed without being done. \
-        On a queue other than task_queue and hello, that needs --fake.
+        the worker exits with 78: at once at a terminal, and in a script or service when the first task \
+        arrives. Without a command, workq only simulates work, as in RabbitMQ's tutorial: tasks are removed \
+        without being done. On a queue other than task_queue and hello, that needs --fake.
         The command finds the task's properties in its environment (WORKQ_QUEUE, WORKQ_MESSAGE_ID, \
         WORKQ_ATTEMPT, WORKQ_HEADER_NAME and others). 200 ms after the command exits, workq kills what it has \
         left running. --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
@@ -168,9 +168,9 @@ extension Work {
           "drain", aliases: ["burst"], common: true,
           summary: "Exit once empty, without waiting for retries",
           details: """
-            The exit code is 75 if this worker leaves a retry that it has scheduled, or any retry if no other \
-            worker is left. To run these retries, too, add --wait-for-retries. If none of the worker's queues \
-            exists, the exit code is 78.
+            The exit code is 75 if a task has failed in this worker, and still waits for its retry. The \
+            queue's last worker also counts the retries of other workers. To run these retries, too, add \
+            --wait-for-retries. If none of the worker's queues exists, the exit code is 78.
             """
         ) { $0.work.worker.limits.drains = true },
         .flag(
@@ -222,9 +222,10 @@ extension Work {
         .flag(
           "no-reconnect", summary: "Exit with 69 when the connection is lost", excludes: ["retry-for": ""]
         ) { $0.work.worker.reconnectTimeout = .zero },
-        .flag("no-control", summary: "Ignore `ps`, `cancel`, `pause` and other workers' claims") {
-          $0.work.worker.acceptsControlRequests = false
-        },
+        .flag(
+          "no-control", summary: "Ignore `ps`, `cancel` and `pause`",
+          details: "The worker may then also start a task that still runs in a disconnected worker."
+        ) { $0.work.worker.acceptsControlRequests = false },
         .value(
           "metrics", valueName: "file", summary: "Write metrics for Prometheus to this file",
           details: """

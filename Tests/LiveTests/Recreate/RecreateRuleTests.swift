@@ -44,9 +44,11 @@ import Testing
     throws
   {
     let kept = try host.sh("workq publish -q q --quiet a; workq declare q --dead-letter --recreate --force")
-    #expect(!kept.error.contains("safeguards"), "\(kept.error)")
+    #expect(!kept.error.contains("can lose tasks"), "\(kept.error)")
     let shared = try host.sh("workq declare q --type \(type) --recreate --force --quiet")
-    #expect(shared.error.ranges(of: "'q' loses its safeguards against").count == 1, "\(shared.error)")
+    let danger = type == "quorum" ? "they are requeued too often" : "the power fails"
+    let warning = "'q' can lose tasks if \(danger) or if it becomes full"
+    #expect(shared.error.ranges(of: warning).count == 1, "\(shared.error)")
     try Peer.declare("q", type == "quorum" ? #"{"x-queue-type":"quorum"}"# : "{}", at: host.broker)
     try expect(host.broker.taskCount(in: "q"), equals: 1)
   }
