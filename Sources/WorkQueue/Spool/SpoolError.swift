@@ -7,18 +7,13 @@ package struct SpoolError: Error, Equatable, Sendable {
   /// What is wrong, in the words of strerror(3) if a system call has failed.
   package let detail: String
   /// The errno, or nil if no system call has failed.
-  let errorNumber: Int32?
+  private(set) var errorNumber: Int32?
   /// Whether the file's contents differ from what was written, or the file is not a spool file.
-  package let isCorrupt: Bool
+  package private(set) var isCorrupt: Bool = false
+}
 
+extension SpoolError {
   init(_ error: FileError) {
-    self.init(path: error.path, detail: SystemError(code: error.code).description, errno: error.code)
-  }
-
-  init(path: FilePath, detail: String, errno errorNumber: Int32? = nil, isCorrupt: Bool = false) {
-    self.path = path
-    self.detail = detail
-    self.errorNumber = errorNumber
-    self.isCorrupt = isCorrupt
+    self.init(path: error.path, detail: SystemError(code: error.code).description, errorNumber: error.code)
   }
 }

@@ -32,14 +32,6 @@ package struct SpooledPublish: ~Copyable {
     case skipped(queue: String, backlogCount: Int)
   }
 
-  /// Which tasks are spooled.
-  private enum Scope {
-    /// Only the tasks that the source has held back are spooled.
-    case heldBackTasks
-    /// The tasks that the source can read until the deadline are spooled, too.
-    case input(until: Instant)
-  }
-
   private let options: SpoolOptions
   private let environment: PublishEnvironment
   private let report: (SpoolEvent) -> Void
@@ -105,14 +97,15 @@ package struct SpooledPublish: ~Copyable {
     repeat {
       if canPublish { publish(&source, using: &publisher) }
       if let error = fatalBrokerError {
-        try spool(.heldBackTasks, of: &source)
+        try spoolTasks(of: &source, readingUntil: nil)
         source.abort(with: error)
         return
       }
       if !canPublish { scheduleReplayAfterOutage(for: &source) }
       let isStopping = environment.isStopRequested() || source.hasOutputFailed
+      let deadline = readingDeadline(isStopping: isStopping, nextReplay: source.replaySchedule.nextReplay)
       do throws(SpoolingError) {
-        try spool(scope(isStopping: isStopping, nextReplay: source.replaySchedule.nextReplay), of: &source)
+        try spoolTasks(of: &source, readingUntil: deadline)
       } catch {
         // As long as the broker accepts tasks, the rest of the input can be published without the spool.
         guard canPublish else { throw error }
@@ -135,21 +128,19 @@ package struct SpooledPublish: ~Copyable {
     }
   }
 
-  private func scope(isStopping: Bool, nextReplay: Instant) -> Scope {
+  /// Returns until when further input is read for the spool, or nil if only the tasks that were held back are spooled.
+  private func readingDeadline(isStopping: Bool, nextReplay: Instant) -> Instant? {
     // The records that have been read already would be lost with the process, so they are spooled, too.
-    if isStopping { return .input(until: .past) }
-    return canPublish ? .heldBackTasks : .input(until: nextReplay)
+    if isStopping { return .past }
+    return canPublish ? nil : nextReplay
   }
 
-  /// Stores tasks of the source in the spool, and notifies the source whether that has succeeded.
-  private mutating func spool(
-    _ scope: Scope, of source: inout some SpoolableSource & ~Copyable
+  /// Stores the tasks that the source has held back in the spool, and notifies the source whether that has succeeded.
+  ///
+  /// With a `deadline`, the tasks that the source can read until then are spooled, too.
+  private mutating func spoolTasks(
+    of source: inout some SpoolableSource & ~Copyable, readingUntil deadline: Instant?
   ) throws(SpoolingError) {
-    let deadline: Instant? =
-      switch scope {
-      case .heldBackTasks: nil
-      case .input(let deadline): deadline
-      }
     var unreportedError = brokerError ?? source.persistentSpoolReason
     source.persistentSpoolReason = nil
     while true {
@@ -218,11 +209,8 @@ package struct SpooledPublish: ~Copyable {
       report(.replayFailed(error))
     }
     brokerError = replay.brokerError
-    let blockedDestinations: Set<[String]>
-    switch lock {
-    case .acquired:
-      blockedDestinations = replay.blockedDestinations
-    case .unavailable:
+    var blockedDestinations: Set<[String]> = replay.blockedDestinations
+    if lock == .unavailable {
       assert(brokerError == nil, "a replay must not wait for a lock after an error of the broker")
       report(.lockedByAnotherProcess)
       blockedDestinations = source.replaySchedule.blockedDestinations

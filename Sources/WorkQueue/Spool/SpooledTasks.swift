@@ -103,13 +103,10 @@ struct SpooledTasks: TaskSource {
   private mutating func enqueue(_ task: PublishTask) {
     let destination = task.envelope.destinationKey
     guard blockedDestinations[destination] == nil else { return }
-    if hasBrokerResponded {
+    if hasBrokerResponded || group.probedDestinations.insert(destination).inserted {
       group.sendable.append(task)
-    } else if group.probedDestinations.contains(destination) {
-      group.deferred.append(task)
     } else {
-      group.probedDestinations.insert(destination)
-      group.sendable.append(task)
+      group.deferred.append(task)
     }
   }
 
