@@ -150,12 +150,8 @@ struct ConfirmWindow<Item: PendingPublish> {
   /// Removes and returns the messages for a destination whose confirms are overdue.
   mutating func removeAll(for destination: DestinationState) -> [Item] {
     let entries = publishes.entries.filter { $0.element?.destinationState === destination }
-    var removed: [Item] = []
-    for entry in entries {
-      guard let publish = publishes.remove(entry.tag) else { continue }
-      subtractWeight(of: publish)
-      removed.append(publish)
-    }
+    let removed: [Item] = entries.compactMap { publishes.remove($0.tag) }
+    for publish in removed { subtractWeight(of: publish) }
     assert(destination.inFlightWeight == 0, "a destination without messages in flight must have no weight")
     assertInvariants(for: destination)
     return removed

@@ -56,7 +56,12 @@ final class DestinationState {
   var isBackingOff: Bool { activeBackoff != nil }
 
   /// The state of the back-off, which has its initial values if the destination is not in back-off.
-  var backoff: BackoffState { activeBackoff ?? BackoffState() }
+  ///
+  /// Any change begins a back-off if there is none.
+  private(set) var backoff: BackoffState {
+    get { activeBackoff ?? BackoffState() }
+    set { activeBackoff = newValue }
+  }
 
   /// When the next message may be sent, which is `never` if a confirm must arrive first.
   var nextSendTime: Instant {
@@ -74,13 +79,13 @@ final class DestinationState {
   }
 
   /// Begins or continues the back-off, because the broker has returned a message as unroutable.
-  func recordMissingQueue() { updateBackoff { $0.isQueueMissing = true } }
+  func recordMissingQueue() { backoff.isQueueMissing = true }
 
   /// Begins or continues the back-off, because the destination has not confirmed a message in time.
-  func recordConfirmTimeout() { updateBackoff { $0.isUnresponsive = true } }
+  func recordConfirmTimeout() { backoff.isUnresponsive = true }
 
   /// Begins or continues the back-off, because the outbox leaves a broker at which the destination is unavailable.
-  func recordFailover() { updateBackoff { $0.failoverCount += 1 } }
+  func recordFailover() { backoff.failoverCount += 1 }
 
   /// Begins or continues the back-off, and schedules the next attempt unless one is scheduled.
   ///
@@ -88,18 +93,8 @@ final class DestinationState {
   ///
   /// - Returns: The time until the next attempt, or nil if `timeout` is over.
   func scheduleRetry(timeout: Duration?, unresponsiveFor silence: Duration) -> Duration? {
-    updateBackoff { backoff in
-      backoff.isQueueMissing = false
-      backoff.retries.setDeadlineIfNeeded(timeout: timeout, since: .after(.zero - silence))
-      return backoff.retries.scheduleNextAttempt()
-    }
-  }
-
-  /// Changes the state of the back-off, and begins a back-off if there is none.
-  private func updateBackoff<Value>(_ change: (inout BackoffState) -> Value) -> Value {
-    var state = backoff
-    let value = change(&state)
-    activeBackoff = state
-    return value
+    backoff.isQueueMissing = false
+    backoff.retries.setDeadlineIfNeeded(timeout: timeout, since: .after(.zero - silence))
+    return backoff.retries.scheduleNextAttempt()
   }
 }

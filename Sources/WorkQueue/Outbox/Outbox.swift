@@ -366,13 +366,6 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
   var isOpen: Bool { connector.isOpen }
   /// Whether the broker has sent `connection.blocked`, and has not unblocked the connection since.
   var isBlocked: Bool { connector.connection?.blockedReason != nil }
-  /// The earliest time of the next attempt to connect.
-  var nextConnectionAttempt: Instant { connector.nextAttemptAt }
-  /// Whether there is another broker that has not failed since the last success.
-  var hasUntriedBroker: Bool { connector.hasUntriedBroker(failoverCount: 0) }
-
-  /// Starts to connect without blocking, if there is no connection and the next attempt is due.
-  mutating func connectIfDue() throws(AMQPError) { try connector.connectIfDue() }
 
   /// Returns an open connection for synchronous requests, and blocks until a broker has accepted it.
   ///

@@ -133,7 +133,7 @@ package struct OncePublisher: ~Copyable {
           guard let retryDelay else { throw error }
           pair = DeduplicationToken.pairNumbers.lowerBound
           report(.disconnected(error, unconfirmedCount: 0, retryDelay: retryDelay))
-          EventLoop.wait(until: outbox.nextConnectionAttempt)
+          EventLoop.wait(until: outbox.connector.nextAttemptAt)
         }
       }
     }

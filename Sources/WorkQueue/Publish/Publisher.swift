@@ -152,7 +152,7 @@ package struct Publisher: ~Copyable {
           }
           outbox.connector.retry(after: delay)
         }
-        EventLoop.wait(for: [Interruption.connectDescriptor], until: outbox.nextConnectionAttempt)
+        EventLoop.wait(for: [Interruption.connectDescriptor], until: outbox.connector.nextAttemptAt)
       }
     }
   }
@@ -188,7 +188,7 @@ package struct Publisher: ~Copyable {
 
   /// Runs one turn of the loop, which sends what may be sent, reads what has arrived, and waits for more.
   private mutating func runTurn(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) -> TurnResult {
-    try outbox.connectIfDue()
+    try outbox.connector.connectIfDue()
     outbox.awaitsReplies = source.awaitsReplies
     assert(options.receivesReplies || !outbox.awaitsReplies, "only a publisher of calls can await replies")
     let fillResult = try fillOutbox(from: &source)
@@ -203,15 +203,14 @@ package struct Publisher: ~Copyable {
     if case .sourceEnded = fillResult, outbox.isIdle, !options.receivesReplies { return .finished }
     if case .outboxFull = fillResult, outbox.hasRoom { return .needsAnotherTurn }
 
-    startShutdownIfSignalled()
-    let nextShutdownCheck = try checkShutdown()
+    let nextShutdownCheck = try advanceShutdown()
     var loop = EventLoop()
     outbox.watch(on: &loop)
     waiter?.watch(on: &loop)
     loop.watch(registryWriter.connection)
     if case .sourceWouldBlock(let descriptor) = fillResult { loop.watch(descriptor) }
     if nextShutdownCheck == .never { loop.watch(Interruption.connectDescriptor) }
-    let nextAttempt = outbox.connection == nil ? outbox.nextConnectionAttempt : .never
+    let nextAttempt = outbox.connection == nil ? outbox.connector.nextAttemptAt : .never
     let brokerDeadline = min(
       nextAttempt, outbox.nextDeadline, waiter?.nextReadTime ?? .never, registryWriter.nextDeadline)
     loop.wait(until: min(nextShutdownCheck, nextCallDeadline, brokerDeadline))
@@ -255,12 +254,9 @@ package struct Publisher: ~Copyable {
     {
       registryWriter.registerRelatedQueue(task.routingKey, of: workQueue)
     }
-    guard let error, isWorthRetrying(error), source.retriesTransientFailures else {
-      source.handleResult(of: task, error: error)
-      return
-    }
-    let retryDelay = outbox.scheduleRetry(of: task, after: error)
-    guard retryDelay != nil else {
+    guard let error, isWorthRetrying(error), source.retriesTransientFailures,
+      outbox.scheduleRetry(of: task, after: error) != nil
+    else {
       source.handleResult(of: task, error: error)
       return
     }
@@ -296,8 +292,8 @@ package struct Publisher: ~Copyable {
     let suffix = inDoubtSuffix(after: error)
     // A timeout may be the fault of a single queue. A source that handles transient failures itself gets the error once
     // no other broker is left, so that it can find that out.
-    let leavesTimeoutToSource =
-      !source.retriesTransientFailures && error.kind == .timedOut && !outbox.hasUntriedBroker
+    let isLastBroker = !outbox.connector.hasUntriedBroker(failoverCount: 0)
+    let leavesTimeoutToSource = !source.retriesTransientFailures && error.kind == .timedOut && isLastBroker
     do throws(AMQPError) {
       if leavesTimeoutToSource { throw error }
       try scheduleReconnect(after: error)
@@ -332,27 +328,24 @@ package struct Publisher: ~Copyable {
     guard Signals.stopSignal == nil else { throw error }
     let inDoubtCount = outbox.inDoubtCount
     lastError = error
-    guard isWorthRetrying(error) else { throw error }
-    guard let delay = outbox.handleDisconnect(error) else { throw error }
+    guard isWorthRetrying(error), let delay = outbox.handleDisconnect(error) else { throw error }
     assert(outbox.unconfirmedCount == 0, "no task can be in flight without a connection")
     report(.disconnected(error, unconfirmedCount: inDoubtCount, retryDelay: delay))
   }
 
   // MARK: Signals
 
-  /// Starts the time limit for the outstanding confirms, the first time that a signal to stop is seen.
-  private mutating func startShutdownIfSignalled() {
-    guard shutdownDeadline == nil, Signals.stopSignal != nil else { return }
-    shutdownDeadline = .after(options.confirmTimeout)
-  }
-
   /// Checks whether a publisher that is shutting down may keep waiting.
+  ///
+  /// The time limit for the outstanding confirms starts the first time that a signal to stop is seen.
   ///
   /// - Returns: The time of the next check, which is `never` before a signal.
   /// - Throws: An error of the kind `interrupted` after the deadline, after a second signal, or if there is nothing to
   ///   wait for.
-  private func checkShutdown() throws(AMQPError) -> Instant {
-    guard let signal = Signals.stopSignal, let deadline = shutdownDeadline else { return .never }
+  private mutating func advanceShutdown() throws(AMQPError) -> Instant {
+    guard let signal = Signals.stopSignal else { return .never }
+    let deadline = shutdownDeadline ?? .after(options.confirmTimeout)
+    shutdownDeadline = deadline
     // A shutdown does not wait for the back-off delay of a queue that has refused its tasks.
     let mayMakeProgress =
       options.receivesReplies || outbox.backingOffCount == 0 || outbox.pendingCount > outbox.backingOffCount

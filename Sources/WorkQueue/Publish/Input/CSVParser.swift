@@ -67,9 +67,7 @@ struct CSVParser {
   }
 
   /// Returns further records of the last chunk, which are all of them unless their objects exceed `maxBatchSize`.
-  mutating func parseNextBatch() throws(CSVRefusal) -> [InputRecord] { try parseNextBatch(endsTable: false) }
-
-  private mutating func parseNextBatch(endsTable: Bool) throws(CSVRefusal) -> [InputRecord] {
+  mutating func parseNextBatch(endsTable: Bool = false) throws(CSVRefusal) -> [InputRecord] {
     warnings = []
     var records: [InputRecord] = []
     var batchSize = 0

@@ -1,11 +1,6 @@
 /// Recognises input that is not plain UTF-8 text: byte order marks, UTF-16 from Windows, and binary files.
 package enum TextEncoding {
-  private struct ByteOrderMark {
-    let bytes: [UInt8]
-    let encoding: String
-  }
-
-  /// The first bytes of a binary file format.
+  /// The first bytes of a file format that is not UTF-8 text.
   private struct FileSignature {
     let bytes: [UInt8]
     /// The name of the format, and how to get text from it.
@@ -16,14 +11,12 @@ package enum TextEncoding {
 
   private static let utf8ByteOrderMark: [UInt8] = [0xef, 0xbb, 0xbf]
   private static let utf32LittleEndianByteOrderMark: [UInt8] = [0xff, 0xfe, 0, 0]
-  /// The byte order marks of other encodings, with UTF-32 first because one of its marks begins like a mark of UTF-16.
-  private static let otherByteOrderMarks: [ByteOrderMark] = [
-    ByteOrderMark(bytes: utf32LittleEndianByteOrderMark, encoding: "UTF-32"),
-    ByteOrderMark(bytes: [0, 0, 0xfe, 0xff], encoding: "UTF-32"),
-    ByteOrderMark(bytes: [0xff, 0xfe], encoding: "UTF-16"),
-    ByteOrderMark(bytes: [0xfe, 0xff], encoding: "UTF-16"),
-  ]
-  private static let binaryFileSignatures: [FileSignature] = [
+  /// The signatures, with UTF-32 first because one of its byte order marks begins like a mark of UTF-16.
+  private static let fileSignatures: [FileSignature] = [
+    FileSignature(bytes: utf32LittleEndianByteOrderMark, reason: reason(forEncoding: "UTF-32")),
+    FileSignature(bytes: [0, 0, 0xfe, 0xff], reason: reason(forEncoding: "UTF-32")),
+    FileSignature(bytes: [0xff, 0xfe], reason: reason(forEncoding: "UTF-16")),
+    FileSignature(bytes: [0xfe, 0xff], reason: reason(forEncoding: "UTF-16")),
     FileSignature(bytes: [0x1f, 0x8b], reason: "gzip data: unpack it with zcat"),
     FileSignature(bytes: [0x28, 0xb5, 0x2f, 0xfd], reason: "zstd data: unpack it with zstdcat"),
     FileSignature(bytes: [0xfd, 0x37, 0x7a, 0x58, 0x5a, 0], reason: "xz data: unpack it with xzcat"),
@@ -64,18 +57,15 @@ package enum TextEncoding {
 
   /// Returns why an input that begins with this line cannot be read as UTF-8, or nil if it can.
   package static func unreadableReason(firstLine line: [UInt8]) -> String? {
-    if let signature = binaryFileSignatures.first(where: { line.starts(with: $0.bytes) }) {
+    if let signature = fileSignatures.first(where: { line.starts(with: $0.bytes) }) {
       return signature.reason
     }
-    guard let encoding = otherEncoding(ofFirstLine: line) else { return nil }
-    return "\(encoding) text: convert it, for example with iconv -f \(encoding) -t UTF-8"
+    // sort(1) takes the NUL of the last newline of UTF-16 for a line, and puts it first.
+    return isUTF16(line) || line == [0] ? reason(forEncoding: "UTF-16") : nil
   }
 
-  /// Returns the name of the encoding of a first line, if it is UTF-16 or UTF-32.
-  private static func otherEncoding(ofFirstLine line: [UInt8]) -> String? {
-    if let mark = otherByteOrderMarks.first(where: { line.starts(with: $0.bytes) }) { return mark.encoding }
-    // sort(1) takes the NUL of the last newline of UTF-16 for a line, and puts it first.
-    return isUTF16(line) || line == [0] ? "UTF-16" : nil
+  private static func reason(forEncoding encoding: String) -> String {
+    "\(encoding) text: convert it, for example with iconv -f \(encoding) -t UTF-8"
   }
 
   /// Returns whether a line is UTF-16, which PowerShell appends to a file of any encoding.
