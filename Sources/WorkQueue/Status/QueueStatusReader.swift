@@ -35,12 +35,7 @@ package struct QueueStatusReader {
   /// Returns the snapshots of some families without repetitions, because families can share a failed queue.
   package static func distinctSnapshots(in allSnapshots: some Sequence<QueueSnapshot>) -> [QueueSnapshot] {
     var seenNames: Set<String> = []
-    var snapshots: [QueueSnapshot] = []
-    for snapshot in allSnapshots {
-      let isNew = seenNames.insert(snapshot.member.name).inserted
-      if isNew { snapshots.append(snapshot) }
-    }
-    return snapshots
+    return allSnapshots.filter { seenNames.insert($0.member.name).inserted }
   }
 
   /// Returns a snapshot for each family, which must include its work queue.

@@ -115,10 +115,7 @@ struct KnownQueues {
   }
 
   private mutating func reportUnlessRepeated(_ event: QueueSetupEvent) {
-    if let warning = event.warning {
-      guard !reportedWarnings.contains(warning) else { return }
-      reportedWarnings.insert(warning)
-    }
+    if let warning = event.warning, !reportedWarnings.insert(warning).inserted { return }
     report(event)
   }
 }

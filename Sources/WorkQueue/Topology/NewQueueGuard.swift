@@ -64,8 +64,7 @@ package final class NewQueueGuard {
       flush = nil
       flushingQueues = []
     }
-    if flush == nil, let batch = nextBatch {
-      nextBatch = nil
+    if flush == nil, let batch = nextBatch.take() {
       flushingQueues = batch.queues
       flush = DefinitionFlush(
         at: batch.address, options: batch.options, workQueue: batch.workQueue, deadline: batch.deadline)

@@ -121,12 +121,7 @@ package struct QueueFamily: Equatable, Sendable {
   }
 
   /// The family in which every retry queue is looked up, whether or not a queue for the previous delay exists.
-  package var includingAllRetryQueues: QueueFamily {
-    var family = self
-    family.members += retryQueuesByDelay.joined()
-    family.retryQueuesByDelay = []
-    return family
-  }
+  package var includingAllRetryQueues: QueueFamily { limited(to: members + retryQueuesByDelay.joined()) }
 }
 
 extension QueueFamily.Member: Comparable {

@@ -17,8 +17,13 @@ package enum QueueLifetimeProbe {
   /// The limit for the declares of one probe, which is more than RabbitMQ has properties to compare.
   private static let maxDeclareCount: Int = 30
 
-  static func request(for queue: String) -> QueueRequest {
-    .declare(Queue(name: queue, arguments: [invalidArgument: .text("none")]))
+  static func request(for queue: String) -> QueueRequest { request(comparingWith: Queue(name: queue)) }
+
+  /// Returns the declare that compares an existing queue with `queue`, and cannot create it.
+  private static func request(comparingWith queue: Queue) -> QueueRequest {
+    var probe: Queue = queue
+    probe.arguments[invalidArgument] = .text("none")
+    return .declare(probe)
   }
 
   /// Returns whether the response shows that the queue is temporary or gone; a missing permission shows neither.
@@ -32,10 +37,8 @@ package enum QueueLifetimeProbe {
   ///
   /// - Throws: `accessRefused` without the permission to configure the queue.
   package static func checkExists(_ queue: Queue, on connection: Connection) throws(AMQPError) -> Bool {
-    var probe: Queue = queue
-    probe.arguments[invalidArgument] = .text("none")
     do throws(AMQPError) {
-      try connection.perform(.declare(probe))
+      try connection.perform(request(comparingWith: queue))
       return true
     } catch  where error.kind == .preconditionFailed {
       return false
@@ -91,10 +94,8 @@ package enum QueueLifetimeProbe {
   {
     var queue = Queue(name: name)
     for _ in 1...maxDeclareCount {
-      var probe = queue
-      probe.arguments[invalidArgument] = .text("none")
       do throws(AMQPError) {
-        try connection.perform(.declare(probe))
+        try connection.perform(request(comparingWith: queue))
         return (queue, true)
       } catch  where [.preconditionFailed, .accessRefused].contains(error.kind) {
         guard let mismatch = error.mismatch else { break }

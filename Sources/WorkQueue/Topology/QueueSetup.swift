@@ -157,14 +157,12 @@ private struct SetupProcedure {
     case .failedQueue(let name):
       if try checkExistence(of: name) { return ResolvedQueue(name: name) }
       let declaration = QueueSetup.failedQueueDeclaration(name, version: version)
-      var resolved = try declareQuorumOrClassic(declaration, isNew: true)
-      resolved.isNew = true
-      return resolved
+      let event = try declareQuorumOrClassic(declaration, isNew: true)
+      return ResolvedQueue(name: name, event: event, isNew: true)
     case .delayQueue(let queue):
       let exists = try checkExistence(of: queue.name)
-      var resolved = try declareQuorumOrClassic(queue.declaration(on: version), isNew: !exists)
-      resolved.isNew = !exists
-      return resolved
+      let event = try declareQuorumOrClassic(queue.declaration(on: version), isNew: !exists)
+      return ResolvedQueue(name: queue.name, event: event, isNew: !exists)
     }
   }
 
@@ -246,20 +244,21 @@ private struct SetupProcedure {
   }
 
   /// Declares a quorum queue, or else its classic variant, which also checks the properties of an existing queue.
-  private mutating func declareQuorumOrClassic(_ quorum: Queue, isNew: Bool) throws(Step) -> ResolvedQueue {
-    let name = quorum.name
+  ///
+  /// - Returns: What the user should learn about the queue, if anything.
+  private mutating func declareQuorumOrClassic(_ quorum: Queue, isNew: Bool) throws(Step) -> QueueSetupEvent?
+  {
     guard let quorumError = try perform(.declare(quorum)) else {
-      guard case .delayQueue = target, !isRabbitMQ else { return ResolvedQueue(name: name) }
-      return ResolvedQueue(
-        name: name, event: .mayIgnoreQuorumArguments(queue: name, serverVersion: serverVersion))
+      guard case .delayQueue = target, !isRabbitMQ else { return nil }
+      return .mayIgnoreQuorumArguments(queue: quorum.name, serverVersion: serverVersion)
     }
-    if isUsable(despite: quorumError, isNew: isNew) { return ResolvedQueue(name: name) }
+    if isUsable(despite: quorumError, isNew: isNew) { return nil }
     // The queue may be older than this version of workq, or of RabbitMQ.
     if case .delayQueue(let queue) = target, version?.hasDefaultDeliveryLimit == true,
       let other = queue.declaration(insteadOf: quorum, after: quorumError)
     {
       if let error = try perform(.declare(other)) { throw .failed(error) }
-      return ResolvedQueue(name: name)
+      return nil
     }
     guard [.preconditionFailed, .unsupported].contains(quorumError.kind) else { throw .failed(quorumError) }
 
@@ -267,11 +266,11 @@ private struct SetupProcedure {
       guard isUsable(despite: classicError, isNew: isNew) else {
         throw .failed(explainingPlainQueue(classicError))
       }
-      return ResolvedQueue(name: name)
+      return nil
     }
     // A mismatch means that a classic queue existed already, and not that the broker refuses quorum queues.
-    guard isNew, quorumError.mismatch == nil else { return ResolvedQueue(name: name) }
-    return ResolvedQueue(name: name, event: .fellBackToClassic(queue: name, reason: quorumError.detail))
+    guard isNew, quorumError.mismatch == nil else { return nil }
+    return .fellBackToClassic(queue: quorum.name, reason: quorumError.detail)
   }
 
   /// Returns whether a queue can be used although the broker has refused its declaration.
