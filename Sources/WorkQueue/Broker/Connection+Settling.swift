@@ -52,13 +52,8 @@ extension Connection {
   ///
   /// Other events are dropped meanwhile, so call this only when the connection has no other work left.
   func tryWaitForBarrier(by deadline: Instant) -> Bool {
-    do throws(AMQPError) {
-      try waitForBarrier(by: deadline)
-      return true
-    } catch {
-      // The acks and nacks may be lost with the connection.
-      return false
-    }
+    // After an error, the acks and nacks may be lost with the connection.
+    (try? waitForBarrier(by: deadline)) != nil
   }
 
   /// Waits until the channel has processed all acks and nacks, by a `basic.qos` round trip behind them.

@@ -211,8 +211,7 @@ package final class QueueBrowser {
         }
       }
     } catch {
-      guard error.kind == .interrupted else { throw error }
-      guard let signal = signals.readSignals().last else { throw error }
+      guard error.kind == .interrupted, let signal = signals.readSignals().last else { throw error }
       return .killed(signal: signal)
     }
   }
@@ -236,8 +235,7 @@ package final class QueueBrowser {
     completions.readConfirms()
     completions.send()
     try sendAcks()
-    while mayReadSource {
-      guard let task = try receiveNext() else { break }
+    while mayReadSource, let task = try receiveNext() {
       try handleDelivery(isSourceDelayQueue ? task.withoutExpiration : task, visit: visit)
     }
     // The broker delivers further tasks only for the acks of the removed ones.
@@ -437,10 +435,7 @@ package final class QueueBrowser {
   private func serviceOutbox() throws(AMQPError) {
     do throws(AMQPError) {
       if isMove { try outbox.connector.connect() }
-      while mayPublishReplacement {
-        guard let copy = unsentReplacements.popFirst() else { break }
-        outbox.add(copy)
-      }
+      while mayPublishReplacement, let copy = unsentReplacements.popFirst() { outbox.add(copy) }
       try outbox.flush()
       while let (publish, error) = try outbox.nextResult() { try handlePublishResult(publish, error: error) }
       try publishCheck.advance(with: outbox, waitsForAlarm: isMove)

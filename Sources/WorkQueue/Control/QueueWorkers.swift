@@ -40,8 +40,6 @@ package struct QueueWorkers: Sendable {
   /// The number of the queue's consumers according to the broker, if it is known.
   package private(set) var consumerCount: Int?
   package private(set) var queueType: TypeDetection = .unchecked
-  /// Whether the broker has sent `basic.return` for the last request, which means that no worker is listening.
-  private var wasRequestUnroutable: Bool = false
   /// Whether the connection was lost, so that no reply can arrive until the next connection is open.
   var isDisconnected: Bool = false
   /// When each worker has replied last, by `ControlReply.workerID`.
@@ -167,7 +165,6 @@ package struct QueueWorkers: Sendable {
       // The time without a connection does not count as silence of the workers.
       if isDisconnected { for reply in replies { lastReplyTimes[reply.workerID] = .now } }
       isDisconnected = false
-    case .returned: wasRequestUnroutable = true
     case .queueResponse(.declare(let queue, isPassive: true), let response) where queue.name == self.queue:
       try updateConsumerCount(from: response)
     case .channelClosed(let error, _):
@@ -318,12 +315,12 @@ package struct QueueWorkers: Sendable {
     var awaitedWorkers = Set(replies.filter { $0.tasks.contains { $0.messageID == id } }.map(\.workerID))
     var finalReplies: [ControlReply] = []
     try Self.reconnectIfBlocked(&connection)
-    wasRequestUnroutable = false
     let request = ControlRequest(.cancel, argument: id)
     try Self.send(request, routingKeys: [ControlRequest.routingKey(forQueue: queue)], on: connection)
     let deadline = Instant.after(timeout)
-    while !awaitedWorkers.isEmpty, !wasRequestUnroutable {
-      guard let event = try connection.nextEvent(within: deadline.remaining ?? .zero) else { break }
+    while !awaitedWorkers.isEmpty, let event = try connection.nextEvent(within: deadline.remaining ?? .zero) {
+      // The broker returns the request if no worker is listening.
+      if case .returned = event { break }
       guard let reply = try handle(event) else { continue }
       // A worker that is stopping a task replies again when the task is settled.
       if reply.tasks.contains(where: { $0.state == .stopping }) { continue }

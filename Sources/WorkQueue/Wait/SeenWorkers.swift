@@ -16,9 +16,7 @@ struct SeenWorkers {
 
   /// The number of silent workers of each work queue that has any.
   var silentCounts: [String: Int] {
-    var counts: [String: Int] = [:]
-    for queue in silentWorkers.compactMap({ busyWorkers[$0] }) { counts[queue, default: 0] += 1 }
-    return counts
+    Dictionary(grouping: silentWorkers.compactMap { busyWorkers[$0] }, by: \.self).mapValues(\.count)
   }
 
   /// Records the replies of one count.
