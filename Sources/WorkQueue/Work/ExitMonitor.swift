@@ -12,24 +12,14 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     case countTimedOut(DrainObstacle)
   }
 
-  /// Whether the worker has tasks; a new period without tasks begins with each delivery.
+  /// A period without tasks; a new one begins with each delivery.
   ///
   /// A simulated task can arrive and finish within one turn, so only the number of deliveries shows that a period is over.
-  private enum Activity {
-    /// The worker holds a task, or could not learn of a task in one of its queues.
-    case busy
-    /// The gates admit no delivery for a reason of the worker's own, such as `--rate`; this is no time of `--idle-timeout`.
-    case throttled(receivedCount: Int)
-    case ready(receivedCount: Int, since: Instant)
-
-    var receivedCount: Int? {
-      switch self {
-      case .busy: nil
-      case .throttled(let count), .ready(let count, _): count
-      }
-    }
-
-    var readySince: Instant? { if case .ready(_, let time) = self { time } else { nil } }
+  private struct IdlePeriod {
+    let receivedCount: Int
+    /// Nil while the gates admit no delivery for a reason of the worker's own, such as `--rate`; that is no time of
+    /// `--idle-timeout`.
+    let readySince: Instant?
   }
 
   /// How long only unconfirmed publishes may be left.
@@ -43,7 +33,8 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   private let timer: LoopTimer
   /// When `--max-time` is up.
   private let deadline: Instant
-  private var activity: Activity = .busy
+  /// Nil while the worker holds a task, or could not learn of a task in one of its queues.
+  private var idlePeriod: IdlePeriod?
   private var onlyPublishingSince: Instant?
 
   init(
@@ -64,7 +55,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   var wantsTasks: Bool { !limits.drains || drain.wantsTasks }
 
   /// Whether the worker was idle at the last `evaluate`, and would have got any ready task.
-  var isReadyForTasks: Bool { activity.readySince != nil }
+  var isReadyForTasks: Bool { idlePeriod?.readySince != nil }
 
   /// Lets the timeout for unconfirmed publishes begin anew.
   func resetPublishTimeout() { onlyPublishingSince = nil }
@@ -86,16 +77,16 @@ final class ExitMonitor<Source: MonitoredConsumer> {
       if timer.isDueOrSchedule(onlyPublishingSince + timeout) { return .publishesTimedOut }
     }
 
-    updateActivity()
-    if case .busy = activity { return .keepRunning }
-    if let readySince = activity.readySince, let timeout = limits.idleTimeout, drain.obeysIdleTimeout {
+    updateIdlePeriod()
+    guard let idlePeriod else { return .keepRunning }
+    if let readySince = idlePeriod.readySince, let timeout = limits.idleTimeout, drain.obeysIdleTimeout {
       if timer.isDueOrSchedule(max(readySince, drain.lastSignOfTasks) + timeout) {
         return .ended(.idleTimeout)
       }
     }
     guard limits.drains else { return .keepRunning }
     let situation: Drain<Source>.Situation = .init(
-      isThrottled: activity.readySince == nil, retries: retries(), requeueDeadline: requeueDeadline())
+      isThrottled: idlePeriod.readySince == nil, retries: retries(), requeueDeadline: requeueDeadline())
     return switch drain.advance(in: situation) {
     case .keepRunning: .keepRunning
     case .finished: .ended(.emptyQueues)
@@ -104,7 +95,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
   }
 
   /// Lets the drain begin anew if the worker has become idle or busy, or has received a task since the last turn.
-  private func updateActivity() {
+  private func updateIdlePeriod() {
     let admitsDeliveries = gates.admitAnyDeliveries
     // A throttled drain may still end, because other workers may empty the queues. A drain of paused queues may not,
     // because the command of `workq pause` may have taken their tasks out for the moment.
@@ -117,15 +108,11 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     let isIdle = tasks.isIdle && tasks.keptCount == 0 && canSeeAllQueues && mayBeIdle
 
     let receivedCount: Int? = isIdle ? tasks.receivedCount : nil
-    let isSamePeriod: Bool = receivedCount == activity.receivedCount
+    let isSamePeriod: Bool = receivedCount == idlePeriod?.receivedCount
     if !isSamePeriod { drain.reset() }
-    guard let receivedCount else {
-      activity = .busy
-      return
+    let readySince: Instant = (isSamePeriod ? idlePeriod?.readySince : nil) ?? timer.turnTime
+    idlePeriod = receivedCount.map {
+      IdlePeriod(receivedCount: $0, readySince: isThrottled ? nil : readySince)
     }
-    let readySince: Instant = (isSamePeriod ? activity.readySince : nil) ?? timer.turnTime
-    activity =
-      isThrottled
-      ? .throttled(receivedCount: receivedCount) : .ready(receivedCount: receivedCount, since: readySince)
   }
 }

@@ -32,43 +32,28 @@ enum TaskState: CaseIterable {
   }
 
   /// Returns whether a task in this state may move to `next`.
-  func allowsTransition(to next: TaskState) -> Bool {
-    switch (self, next) {
-    case (.new, .prefetched):
-      return true
+  func allowsTransition(to next: TaskState) -> Bool { successors.contains(next) }
+
+  /// The states that may follow this one.
+  ///
+  /// Each state from which a plan can reach its last step leads to `reporting` if a publisher waits for the task.
+  private var successors: [TaskState] {
+    switch self {
+    case .new: [.prefetched]
     // A prefetched task is published before its run if it may be a poison message, or to check its reply queue.
-    case (.prefetched, .running), (.prefetched, .publishing), (.prefetched, .settled):
-      return true
     // A redelivery can get a plan at once: to be parked without a run, or the plan of a retained result.
-    case (.prefetched, .prefetched), (.prefetched, .unpublishable):
-      return true
-    case (.prefetched, .awaitingClaim), (.prefetched, .kept), (.awaitingClaim, .kept),
-      (.kept, .awaitingClaim):
-      return true
+    case .prefetched:
+      [.prefetched, .awaitingClaim, .kept, .running, .publishing, .unpublishable, .reporting, .settled]
     // A task that nobody claims is prefetched again. A task that is put back into its queue may need a replacement.
-    case (.awaitingClaim, .prefetched), (.awaitingClaim, .publishing), (.awaitingClaim, .settled),
-      (.kept, .prefetched), (.kept, .publishing), (.kept, .settled):
-      return true
-    case (.running, .publishing), (.running, .awaitingRedelivery), (.running, .settled):
-      return true
+    case .awaitingClaim: [.prefetched, .kept, .publishing, .settled]
+    case .kept: [.prefetched, .awaitingClaim, .publishing, .settled]
+    case .running: [.publishing, .reporting, .awaitingRedelivery, .settled]
     // A plan may have several publishes. If one before the run is refused, the task runs as it is.
-    case (.publishing, .publishing), (.publishing, .prefetched), (.publishing, .unpublishable),
-      (.publishing, .awaitingRedelivery), (.publishing, .settled):
-      return true
-    case (.unpublishable, .awaitingRedelivery), (.unpublishable, .settled):
-      return true
-    // Each state from which a plan can reach its last step leads to `reporting` if a publisher waits for the task.
-    case (.prefetched, .reporting), (.running, .reporting), (.publishing, .reporting),
-      (.awaitingRedelivery, .reporting):
-      return true
-    case (.reporting, .awaitingRedelivery), (.reporting, .settled):
-      return true
+    case .publishing: [.prefetched, .publishing, .unpublishable, .reporting, .awaitingRedelivery, .settled]
+    case .unpublishable, .reporting: [.awaitingRedelivery, .settled]
     // The redelivery resumes the plan where the closed channel has interrupted it.
-    case (.awaitingRedelivery, .publishing), (.awaitingRedelivery, .unpublishable),
-      (.awaitingRedelivery, .settled):
-      return true
-    default:
-      return false
+    case .awaitingRedelivery: [.publishing, .unpublishable, .reporting, .settled]
+    case .settled: []
     }
   }
 }
@@ -86,13 +71,10 @@ package enum AckState: Equatable, Sendable {
 
   /// Returns whether a delivery in this state may move to `next`.
   func allowsTransition(to next: AckState) -> Bool {
-    switch (self, next) {
-    case (.unacked, .ackedAtStart), (.unacked, .orphaned):
-      return true
-    case (.orphaned, .unacked), (.orphaned, .queueDeleted):
-      return true
-    default:
-      return false
+    switch self {
+    case .unacked: next == .ackedAtStart || next == .orphaned
+    case .orphaned: next == .unacked || next == .queueDeleted
+    case .queueDeleted, .ackedAtStart: false
     }
   }
 }

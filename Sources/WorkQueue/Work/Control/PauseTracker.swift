@@ -6,17 +6,6 @@ internal import SystemSupport
 /// A pause is a lease, which the pausing process renews every second. The worker checks the `PauseMarkerQueue` on each
 /// new connection, and again when all leases have expired.
 struct PauseTracker {
-  private enum Pauser: Hashable {
-    /// A process whose pause the marker queue has shown, but from which no request has arrived yet.
-    case unknown
-    case process(id: String)
-
-    init(id: String) { self = id.isEmpty ? .unknown : .process(id: id) }
-
-    /// The ID for a `WorkerEvent`, which is empty for an unknown process.
-    var id: String { if case .process(let id) = self { id } else { "" } }
-  }
-
   private struct Lease {
     let startTime: Instant
     var deadline: Instant
@@ -28,11 +17,14 @@ struct PauseTracker {
     case completed
   }
 
+  /// The ID that stands for a process whose pause the marker queue has shown, but from which no request has arrived yet.
+  private static let unknownPauser: String = ""
   /// The shortest time after which the marker queue is checked again while the pausing process is unknown.
   private static let minMarkerCheckInterval: Duration = .seconds(1)
 
   private let workQueue: String
-  private var leases: [Pauser: Lease] = [:]
+  /// The leases by the IDs of their processes.
+  private var leases: [String: Lease] = [:]
   /// Whether a pausing process has stopped renewing its lease without sending a resume request.
   private var hasLostPauser: Bool = false
   private var markerCheck: MarkerCheckState = .due
@@ -48,12 +40,38 @@ struct PauseTracker {
   /// Starts or renews the lease of a process.
   ///
   /// - Returns: The event to report, if the queue was not paused before.
-  mutating func recordPause(by processID: String) -> WorkerEvent? { recordPause(by: Pauser(id: processID)) }
+  mutating func recordPause(by pauser: String) -> WorkerEvent? {
+    let event: WorkerEvent? = isPaused ? nil : .pausedByRequest(queue: workQueue, pauser: pauser)
+    if pauser != Self.unknownPauser { hasLostPauser = false }
+    // The process is taken to be the unknown pauser, if there is one, and takes over its lease.
+    let unknownLease = leases.removeValue(forKey: Self.unknownPauser)
+    let now = Instant.now
+    let startTime = leases[pauser]?.startTime ?? unknownLease?.startTime ?? .now
+    var duration = PauseMarkerQueue.timeToLive
+    if pauser == Self.unknownPauser {
+      // Until a request of the process arrives, the marker queue is checked again at growing intervals.
+      duration = min(duration, max(Self.minMarkerCheckInterval, now - startTime))
+    }
+    leases[pauser] = Lease(startTime: startTime, deadline: now + duration)
+    return event
+  }
 
   /// Ends the lease of a process; the leases of other processes continue.
   ///
   /// - Returns: The event to report, if this has ended the last lease.
-  mutating func recordResume(by processID: String) -> WorkerEvent? { recordResume(by: Pauser(id: processID)) }
+  mutating func recordResume(by pauser: String) -> WorkerEvent? {
+    guard isPaused else { return nil }
+    if leases[Self.unknownPauser] != nil, leases[pauser] == nil {
+      // The unknown pauser may be another process, so its lease only expires, which makes the worker check the marker
+      // queue again (story `end-of-one-pause`).
+      leases[Self.unknownPauser]?.deadline = .now
+    } else {
+      leases[pauser] = nil
+      leases[Self.unknownPauser] = nil
+    }
+    guard !isPaused else { return nil }
+    return clearPauses(isPauserLost: hasLostPauser)
+  }
 
   /// Ends all leases, because the broker refuses the worker's replies.
   ///
@@ -63,36 +81,6 @@ struct PauseTracker {
     leases = [:]
     hasLostPauser = false
     return .pauseIgnored(queue: workQueue, refusal: refusal)
-  }
-
-  private mutating func recordPause(by pauser: Pauser) -> WorkerEvent? {
-    let event: WorkerEvent? = isPaused ? nil : .pausedByRequest(queue: workQueue, pauser: pauser.id)
-    if pauser != .unknown { hasLostPauser = false }
-    // The process is taken to be the unknown pauser, if there is one, and takes over its lease.
-    let unknownLease = leases.removeValue(forKey: .unknown)
-    let now = Instant.now
-    let startTime = leases[pauser]?.startTime ?? unknownLease?.startTime ?? .now
-    var duration = PauseMarkerQueue.timeToLive
-    if pauser == .unknown {
-      // Until a request of the process arrives, the marker queue is checked again at growing intervals.
-      duration = min(duration, max(Self.minMarkerCheckInterval, now - startTime))
-    }
-    leases[pauser] = Lease(startTime: startTime, deadline: now + duration)
-    return event
-  }
-
-  private mutating func recordResume(by pauser: Pauser) -> WorkerEvent? {
-    guard isPaused else { return nil }
-    if leases[.unknown] != nil, leases[pauser] == nil {
-      // The unknown pauser may be another process, so its lease only expires, which makes the worker check the marker
-      // queue again (story `end-of-one-pause`).
-      leases[.unknown]?.deadline = .now
-    } else {
-      leases[pauser] = nil
-      leases[.unknown] = nil
-    }
-    guard !isPaused else { return nil }
-    return clearPauses(isPauserLost: hasLostPauser)
   }
 
   /// Ends all leases, and returns the event to report.
@@ -129,9 +117,9 @@ struct PauseTracker {
   /// Replaces the expired leases with the lease of an unknown pauser, which the next check renews or ends.
   private mutating func stayPausedUntilMarkerIsChecked(from now: Instant) {
     let startTime = leases.values.map(\.startTime).min() ?? now
-    if leases[.unknown] == nil { hasLostPauser = true }
+    if leases[Self.unknownPauser] == nil { hasLostPauser = true }
     markerCheck = .due
-    leases = [.unknown: Lease(startTime: startTime, deadline: now + PauseMarkerQueue.timeToLive)]
+    leases = [Self.unknownPauser: Lease(startTime: startTime, deadline: now + PauseMarkerQueue.timeToLive)]
   }
 
   /// Handles the response to a `queue.delete` or a passive declare of the marker queue.
@@ -153,8 +141,8 @@ struct PauseTracker {
       isPaused = false
     }
     markerCheck = .completed
-    if isPaused { return recordPause(by: .unknown) }
-    return recordResume(by: .unknown)
+    if isPaused { return recordPause(by: Self.unknownPauser) }
+    return recordResume(by: Self.unknownPauser)
   }
 
   mutating func handleDisconnect() { markerCheck = .due }

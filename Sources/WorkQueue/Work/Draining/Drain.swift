@@ -264,20 +264,20 @@ final class Drain<Source: MonitoredConsumer> {
 
   private func finishFirstStep(retries: RetryCalendar) {
     let lastWait = interruptedWait.take()
-    switch neededWait(retries: retries) {
-    case nil:
+    guard let wait = neededWait(retries: retries) else {
       counter.beginSearch(isOffline: false)
-      enter(.searchingForReaders)
-    case let wait? where wait == lastWait?.wait:
-      enter(.waiting(wait, until: timer.turnTime + (lastWait?.remainingTime ?? .zero)))
-    case .oldConnection(let queue, let count):
+      return enter(.searchingForReaders)
+    }
+    if let lastWait, lastWait.wait == wait {
+      return enter(.waiting(wait, until: timer.turnTime + lastWait.remainingTime))
+    }
+    switch wait {
+    case .oldConnection(let queue, _):
       report(.awaitingOldConnection(queue: queue))
-      let wait: Wait = .oldConnection(queue: queue, disconnectCount: count)
       enter(.waiting(wait, until: timer.turnTime + DrainObstacle.oldConnectionTimeout))
     case .missingRetries(let count):
       report(.awaitingMissingRetries(count: count))
-      enter(
-        .waiting(.missingRetries(count: count), until: timer.turnTime + HiddenRetries.maxDurationAtFullQueue))
+      enter(.waiting(wait, until: timer.turnTime + HiddenRetries.maxDurationAtFullQueue))
     }
   }
 

@@ -49,18 +49,6 @@ final class DrainProbe: FamilyCounter {
     case sent
   }
 
-  /// Why the connection is of no further use.
-  private enum Failure {
-    /// The broker has refused the first log-in of a search, as for an old password.
-    case refusedLogin
-    /// The broker has refused the first connection of a search, as at a limit on connections.
-    case refusedConnection
-    /// The broker has closed the connection to refuse the request that was sent (`UnencodableReply`, a broken stream).
-    case refusedRequest
-    /// The connection is lost or silent, or a queue is unavailable.
-    case noAnswer
-  }
-
   /// How long the broker may take for one response, which leaves time for further tries.
   private static let responseTimeout: Duration = .seconds(10)
   /// The time until a request without an answer is repeated.
@@ -283,37 +271,31 @@ final class DrainProbe: FamilyCounter {
 
   /// Gives up the connection after an error, and skips or repeats what the error has interrupted.
   private func handleFailure(_ error: AMQPError) {
-    let failure: Failure = classify(error)
+    let isRefusedRequest: Bool = connection?.isOpen == true && error.isCausedByRequest
     dropConnection()
-    switch (failure, step) {
-    case (_, .idle):
+    switch (step, exchange) {
+    case (.idle, _):
       // No count is under way; `connection.close-ok` is reported as an error, too.
       break
-    case (.refusedLogin, _):
+    // The broker has refused the first log-in of a search, as for an old password. After a log-in, the probe may know of
+    // retries already, which a later refusal must not hide.
+    case _ where !hasLoggedIn && error.kind == .accessRefused:
       logVerbose("cannot look for readers and retries: \(error.fullDescription)")
       // A search of no queues is complete at once.
       step = .countingBetweenReaders(ReaderSearch(families: [], logVerbose: logVerbose))
-    case (.refusedConnection, _):
+    // The broker has refused the first connection of a search, as at a limit on connections. An offline search tries again:
+    // the place that the worker has given up becomes free with a delay, and another client may take it first.
+    case _ where !hasLoggedIn && error.kind == .connectionRefused && !isOffline:
       logVerbose("closing the worker's connection, to look for readers and retries: \(error.fullDescription)")
       step = .refusedConnection
-    case (.refusedRequest, .readingRegistry):
+    // The broker has closed the connection to refuse the request that was sent (`UnencodableReply`, a broken stream).
+    case (.readingRegistry, _) where isRefusedRequest:
       skipRegistry(after: error)
-    case (.refusedRequest, _):
+    case (_, .sent) where isRefusedRequest:
       record(.failure(error))
-    case (.noAnswer, _):
+    // The connection is lost or silent, or a queue is unavailable.
+    default:
       scheduleRetry(after: error)
-    }
-  }
-
-  private func classify(_ error: AMQPError) -> Failure {
-    // After a log-in, the probe may know of retries already, which a later refusal must not hide.
-    if !hasLoggedIn, error.kind == .accessRefused { return .refusedLogin }
-    // The place that the worker has given up becomes free with a delay, and another client may take it first.
-    if !hasLoggedIn, error.kind == .connectionRefused, !isOffline { return .refusedConnection }
-    guard connection?.isOpen == true, error.isCausedByRequest else { return .noAnswer }
-    return switch (step, exchange) {
-    case (.readingRegistry, _), (_, .sent): .refusedRequest
-    case (_, .due): .noAnswer
     }
   }
 
