@@ -22,7 +22,7 @@ final class ProcessMonitor {
   }
 
   /// Whether a process of the command is left, including a resident process without tasks, or output of a process.
-  var hasProcesses: Bool { runner?.hasProcesses == true }
+  var hasProcesses: Bool { runner?.pool.isEmpty == false }
 
   func watch(on loop: inout EventLoop) { runner?.watch(on: &loop) }
 
@@ -57,7 +57,7 @@ final class ProcessMonitor {
   func closeIdleProcesses() { runner?.closeIdleProcesses() }
 
   /// Reports the files of `--output-dir` whose output is lost, because the worker exits now.
-  func reportIncompleteFiles() { runner?.reportIncompleteFiles() }
+  func reportIncompleteFiles() { runner?.pool.reportIncompleteFiles() }
 
   /// Interrupts all tasks, and blocks until the commands have exited.
   ///
@@ -73,7 +73,7 @@ final class ProcessMonitor {
       }
       let hasNewSignal = receiveStopSignal()
       if hasKilled, deadline.hasPassed {
-        runner?.abandonProcesses()
+        runner?.pool.abandonProcesses()
         return
       }
       if !hasKilled, hasNewSignal || deadline.hasPassed {

@@ -28,6 +28,11 @@ final class SourceBroker {
     return options
   }
 
+  /// Returns the options of an outbox that publishes to `publishingTargets`.
+  func outboxOptions(_ options: Connection.Options) -> OutboxOptions {
+    OutboxOptions(brokers: publishingTargets, connectionOptions: furtherConnectionOptions(options))
+  }
+
   /// The brokers to which copies, outputs and completions are published: only this broker, with the cached login.
   ///
   /// New connections may go to another of the configured brokers by now. If that is not a node of the same cluster, a

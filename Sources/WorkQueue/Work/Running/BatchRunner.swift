@@ -78,10 +78,6 @@ final class BatchRunner: CommandRunner {
 
   // MARK: Results
 
-  func readResultLines(of process: TaskProcess, maxReads: Int) {
-    pool.readResultLines(of: process, maxReads: maxReads, accept: process.keepUntilExit)
-  }
-
   func collectResults(of process: TaskProcess) {
     let runResult = process.result
     let duration = process.duration

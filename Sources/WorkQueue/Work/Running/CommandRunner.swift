@@ -37,6 +37,10 @@ extension CommandRunner {
 
   func read(_ ready: DescriptorSet) { readResultsAndOutput(ready) }
 
+  func readResultLines(of process: TaskProcess, maxReads: Int) {
+    pool.readResultLines(of: process, maxReads: maxReads, accept: process.keepUntilExit)
+  }
+
   func handleTimeLimit(_ limit: TaskProcess.TimeLimit.Kind, of process: TaskProcess) {
     assert(limit == .timeout, "only a resident command has other limits")
     pool.terminateForTimeout(process)
@@ -51,10 +55,6 @@ extension CommandRunner {
     for process in pool.takeFinished(at: now) { collectResults(of: process) }
   }
 
-  /// Whether a process of the command is left, including a resident process without tasks, or output of a process.
-  var hasProcesses: Bool { !pool.isEmpty }
-  /// Whether every job is kept by the unkillable process of a command that has finished.
-  var areAllJobsLost: Bool { pool.areAllJobsLost }
   /// Whether no process can start, because a file of `--output-dir` stalls.
   var isOutputStalled: Bool { pool.outputDirectory?.thread.stalledPath != nil }
 
@@ -66,20 +66,11 @@ extension CommandRunner {
     return sharesStdout && !pool.isSuccess(result.runResult)
   }
 
-  /// Reports the files whose output is lost, because the worker exits now.
-  func reportIncompleteFiles() { pool.reportIncompleteFiles() }
-
   /// Returns the oldest unfinished task of a process; nil if it has none, or is not one of the runner's processes.
   func oldestTask(ofProcess pid: Int32) -> HeldTask? { pool.supervisor.member(withPID: pid)?.oldestTask }
 
-  /// Does the work for past and future processes that should not delay an ack or a start.
-  func tidyUp() { pool.tidyUp() }
-
   /// Lets no task wait for an unkillable process from now on, because the worker is about to exit.
   func beginShutdown() { pool.supervisor.isStopping = true }
-
-  /// Gives up on processes that have survived SIGKILL: they belong to another user, or hang in a file system.
-  func abandonProcesses() { pool.abandonProcesses() }
 
   /// Terminates all commands, by SIGTERM and later SIGKILL, so that their tasks are requeued like the unstarted ones.
   func interrupt() {

@@ -31,10 +31,6 @@ final class PerTaskRunner: CommandRunner {
 
   func cancel(_ task: HeldTask) { pool.supervisor.cancel { $0.isWorking(on: task) } }
 
-  func readResultLines(of process: TaskProcess, maxReads: Int) {
-    pool.readResultLines(of: process, maxReads: maxReads, accept: process.keepUntilExit)
-  }
-
   func collectResults(of process: TaskProcess) {
     let output = pool.collectOutput(of: process)
     // A result line replaces an exit status, but not a signal or a timeout.

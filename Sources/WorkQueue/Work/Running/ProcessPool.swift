@@ -164,6 +164,8 @@ final class ProcessPool {
   }
 
   /// Reports a process that cannot be stopped, and detaches the output of all processes that are left.
+  ///
+  /// These have survived SIGKILL: they belong to another user, or hang in a file system.
   func abandonProcesses() {
     if let pid = supervisor.unstoppableGroup { environment.report(.leftRunning(pid: pid)) }
     supervisor.detachRunning()

@@ -6,9 +6,7 @@ internal import AMQP
 /// that, but is not enough: up to RabbitMQ 4.2, repeated refusals move it to the tail of a quorum queue, and the next task
 /// may lack the field (`FieldGuardTests`).
 struct FieldGuard {
-  private let placeholders: [String]
-
-  init(_ options: Worker.Options) { placeholders = options.unreplacedPlaceholders }
+  let placeholders: [String]
 
   /// Returns why the worker must stop instead of starting a task; nil if the task may start.
   func stopReason(before task: HeldTask) -> StopReason? {

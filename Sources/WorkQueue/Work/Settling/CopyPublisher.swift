@@ -78,7 +78,12 @@ final class CopyPublisher {
     self.registryWriter = registryWriter
     self.loginMonitor = loginMonitor
     lastConfirmTime = environment.timer.currentTime()
-    let options = Self.outboxOptions(environment: environment, sourceBroker: sourceBroker)
+    var options = sourceBroker.outboxOptions(environment.connectionOptions)
+    options.connectionOptions.name += " retries"
+    options.operation = "publish copies"
+    options.isRepublishing = true
+    options.confirmTimeout = Self.confirmTimeout
+    options.newQueueType = environment.options.newQueueType
     outbox = Outbox(options) { [report = environment.report] event in
       switch event {
       case .queueSetup(let event):
@@ -92,21 +97,6 @@ final class CopyPublisher {
       case .sentTwice: break
       }
     }
-  }
-
-  /// Returns the options of an outbox through which a worker publishes.
-  private static func outboxOptions(environment: WorkerEnvironment, sourceBroker: SourceBroker)
-    -> OutboxOptions
-  {
-    var options = OutboxOptions(
-      brokers: sourceBroker.publishingTargets,
-      connectionOptions: sourceBroker.furtherConnectionOptions(environment.connectionOptions))
-    options.connectionOptions.name += " retries"
-    options.operation = "publish copies"
-    options.isRepublishing = true
-    options.confirmTimeout = confirmTimeout
-    options.newQueueType = environment.options.newQueueType
-    return options
   }
 
   // MARK: The event loop

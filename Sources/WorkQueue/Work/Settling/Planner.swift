@@ -29,13 +29,8 @@ struct Planner {
     let isProbe: Bool
   }
 
-  private let policy: RetryPolicy
-  private let outputRouting: OutputRouting
-
-  init(policy: RetryPolicy, outputRouting: OutputRouting) {
-    self.policy = policy
-    self.outputRouting = outputRouting
-  }
+  let policy: RetryPolicy
+  let outputRouting: OutputRouting
 
   // MARK: Before a run
 

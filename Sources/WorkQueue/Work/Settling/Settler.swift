@@ -62,10 +62,7 @@ final class Settler {
     limitGuard = DeliveryLimitGuard(
       tasks: tasks, shutdown: shutdown, gates: gates, sourceBroker: sourceBroker, publisher: publisher)
     completions = CompletionOutbox(
-      OutboxOptions(
-        brokers: sourceBroker.publishingTargets,
-        connectionOptions: sourceBroker.furtherConnectionOptions(environment.connectionOptions)),
-      currentTime: environment.timer.currentTime)
+      sourceBroker.outboxOptions(environment.connectionOptions), currentTime: environment.timer.currentTime)
   }
 
   /// The counts of all queues together.
@@ -102,10 +99,6 @@ final class Settler {
   }
 
   // MARK: Following plans
-
-  func planRun(of task: HeldTask, after action: RedeliveryPolicy.StartAction) -> Plan {
-    planner.planRun(of: task, after: action)
-  }
 
   /// Does what `RedeliveryPolicy` has decided about the redelivery of a task that is running, here or elsewhere.
   func carryOut(_ action: RedeliveryPolicy.StartAction, besideRunOf task: HeldTask) {
