@@ -41,10 +41,8 @@ final class LoopTimer {
   ///
   /// - Returns: Whether another pass was requested.
   func finishPass() -> Bool {
-    let isRequested = needsAnotherPass
-    needsAnotherPass = false
     previousPassTime = turnTime
-    return isRequested
+    return exchange(&needsAnotherPass, with: false)
   }
 
   /// Returns whether `deadline` has passed, and schedules a wake-up for it if it has not.

@@ -13,14 +13,9 @@ final class PollGroup {
 
   /// Adds all of the descriptors or, after an error, none of them, and returns whether they were added.
   func insert(_ members: [Int32]) -> Bool {
-    for member in members {
-      let wasAdded = csystem_add_readable(member, descriptor)
-      guard wasAdded else {
-        remove(members)
-        return false
-      }
-    }
-    return true
+    let wereAdded: Bool = members.allSatisfy { csystem_add_readable($0, descriptor) }
+    if !wereAdded { remove(members) }
+    return wereAdded
   }
 
   func remove(_ members: [Int32]) {

@@ -200,7 +200,7 @@ package struct ErrorPattern {
 }
 
 extension UInt8 {
-  fileprivate var isDigit: Bool { self >= UInt8(ascii: "0") && self <= UInt8(ascii: "9") }
+  var isDigit: Bool { self >= UInt8(ascii: "0") && self <= UInt8(ascii: "9") }
   fileprivate var isLetter: Bool { lowercased >= UInt8(ascii: "a") && lowercased <= UInt8(ascii: "z") }
   fileprivate var isAlphanumeric: Bool { isDigit || isLetter }
   fileprivate var isHexDigit: Bool { isDigit || (isLetter && lowercased <= UInt8(ascii: "f")) }

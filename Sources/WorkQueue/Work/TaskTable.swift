@@ -132,10 +132,7 @@ final class TaskTable {
   }
 
   /// Lets the prefetched tasks start in the order of their delivery, although some have become prefetched again.
-  func restoreStartOrder() {
-    startOrder = Fifo()
-    for task in all(.prefetched) { startOrder.append(task) }
-  }
+  func restoreStartOrder() { startOrder = Fifo(all(.prefetched)) }
 
   /// Buffers the ack of a task that keeps running (`--no-ack`).
   func ackAtStart(_ task: HeldTask) {

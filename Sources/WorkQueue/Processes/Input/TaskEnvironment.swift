@@ -32,17 +32,12 @@ package struct TaskEnvironment {
   /// The variable that names the worker's broker if the command does not get the broker's URL.
   package static let brokerVariableName: String = "WORKQ_BROKER"
 
-  private struct PropertyVariable {
-    let name: String
-    let property: Message.Properties.Property
-  }
-
-  private static let propertyVariables: [PropertyVariable] =
+  private static let propertyVariables: [(name: String, property: Message.Properties.Property)] =
     [
       .messageID, .priority, .contentType, .contentEncoding, .correlationID, .replyTo, .timestamp, .type,
       .appID,
     ]
-    .map { PropertyVariable(name: "WORKQ_\($0.fieldName.uppercased())", property: $0) }
+    .map { (name: "WORKQ_\($0.fieldName.uppercased())", property: $0) }
 
   /// The variables as `NAME=VALUE`, each terminated by a NUL.
   private(set) var bytes: [UInt8] = []

@@ -32,14 +32,9 @@ package enum TaskFormat: String, Sendable {
 
   // MARK: JSON
 
-  private struct TextProperty {
-    let key: String
-    let property: Message.Properties.Property
-  }
-
-  private static let textProperties: [TextProperty] =
+  private static let textProperties: [(key: String, property: Message.Properties.Property)] =
     [.messageID, .correlationID, .replyTo, .type, .appID, .userID, .contentType, .contentEncoding]
-    .map { TextProperty(key: $0.fieldName, property: $0) }
+    .map { (key: $0.fieldName, property: $0) }
 
   /// Appends a task as one JSON object, with the keys of `peek --json`.
   ///

@@ -83,25 +83,13 @@ struct ClosingRemark {
   // In each list of patterns, a line must match any one.
   private let remark: [Pattern]
   /// What must be directly above a remark that other programs print, too; nil if any line may be there.
-  private let lineAbove: [Pattern]?
+  private var lineAbove: [Pattern]?
   private let error: [Pattern]
-  private let consequence: Consequence?
+  private var consequence: Consequence?
   /// The lines at which the upward search gives up, because they are warnings, or end an earlier run of the program.
-  private let boundary: [Pattern]
+  private var boundary: [Pattern] = []
   /// How many lines the error may be above the remark.
-  private let maxDistance: Int
-
-  private init(
-    remark: [Pattern], lineAbove: [Pattern]? = nil, error: [Pattern], consequence: Consequence? = nil,
-    boundary: [Pattern] = [], maxDistance: Int = .max
-  ) {
-    self.remark = remark
-    self.lineAbove = lineAbove
-    self.error = error
-    self.consequence = consequence
-    self.boundary = boundary
-    self.maxDistance = maxDistance
-  }
+  private var maxDistance: Int = .max
 
   /// Returns the last of `linesAbove` that has the error, or nil unless `line` is the closing remark of such an error.
   ///

@@ -276,8 +276,7 @@ final class CommandOutput {
     close(source.ends.write)
     defer { pipes.discard(source.ends.read) }
     // poll(2) reports POLLHUP for a channel without a writer, even if no event is requested.
-    var entry = pollfd(fd: source.ends.read, events: 0, revents: 0)
-    let hasWriter = unsafe poll(&entry, 1, 0) <= 0
+    let hasWriter = !SystemSupport.isReady(source.ends.read, for: 0)
     guard hasWriter else { return }
     let nullDevice = unsafe open("/dev/null", O_WRONLY | O_CLOEXEC)
     defer { close(nullDevice) }

@@ -25,10 +25,6 @@ struct ClogDetector {
   )
     -> [HeldTask]
   {
-    guard !blockingTasks.isEmpty else {
-      cloggedSince = nil
-      return []
-    }
     // A full queue of `--then` is meant to slow the worker down, because every further task would wait for that queue,
     // too.
     let candidates = blockingTasks.filter { !$0.isPublishingToNextQueue }

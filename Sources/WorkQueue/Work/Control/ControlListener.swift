@@ -76,8 +76,7 @@ struct ControlListener {
   }
 
   /// Begins to declare and bind the control queue; call this when `startTime` has passed.
-  mutating func declareControlQueue(on connection: Connection?) {
-    guard let connection else { return }
+  mutating func declareControlQueue(on connection: Connection) {
     startTime = .never
     let queue = Queue.makeExclusive(forWorkQueue: workQueue)
     controlQueueName = queue.name

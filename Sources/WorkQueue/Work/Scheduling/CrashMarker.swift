@@ -8,18 +8,13 @@ internal import SystemSupport
 /// flock(2), and removes it when it exits in order. A crash leaves the file unlocked. The first worker to find it
 /// renames it to `dead-TIME`, which tells all other workers when the crash was discovered.
 struct CrashMarker: ~Copyable {
-  private struct CachedResult {
-    let mayHaveCrashed: Bool
-    let expiry: Instant
-  }
-
   private static let cacheTimeToLive: Duration = .seconds(1)
   private static let deadPrefix: String = "dead-"
 
   private let directory: FilePath?
   private let disk: Disk
   private var ownFile: Disk.OpenFile?
-  private var cachedResult: CachedResult?
+  private var cachedResult: (mayHaveCrashed: Bool, expiry: Instant)?
 
   /// Creates a marker for the directory of one work queue, which is nil where no file would outlive a crash.
   init(in directory: FilePath?, disk: Disk = Disk()) {
@@ -40,7 +35,7 @@ struct CrashMarker: ~Copyable {
       // Without descriptors or memory, no connection could be opened to publish a replacement.
       if [EMFILE, ENFILE, ENOMEM].contains(error.code) { return false }
     }
-    cachedResult = CachedResult(mayHaveCrashed: mayHaveCrashed, expiry: .after(Self.cacheTimeToLive))
+    cachedResult = (mayHaveCrashed: mayHaveCrashed, expiry: .after(Self.cacheTimeToLive))
     return mayHaveCrashed
   }
 
