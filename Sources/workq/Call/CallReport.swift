@@ -87,9 +87,7 @@ final class CallReport {
 
   /// Returns the failure with which the command exits, or nil if all calls have succeeded.
   func failure(of calls: borrowing CallTracker<TaskReader>, at location: String) -> Failure? {
-    if isBatch { return failureOfBatch(calls, at: location) }
-    guard let call = calls.lastEndedCall else { return nil }
-    return failureOfOnlyCall(call, at: location)
+    isBatch ? failureOfBatch(calls, at: location) : failureOfOnlyCall(calls.lastEndedCall, at: location)
   }
 
   private func failureOfBatch(_ calls: borrowing CallTracker<TaskReader>, at location: String) -> Failure? {
@@ -105,8 +103,8 @@ final class CallReport {
       failure.status, message: "\(failure.message); \(calls.failedCount) \(noun) failed\(unread)")
   }
 
-  private func failureOfOnlyCall(_ call: PendingCall, at location: String) -> Failure? {
-    guard let result = call.result, let reason = result.failure else { return nil }
+  private func failureOfOnlyCall(_ call: PendingCall?, at location: String) -> Failure? {
+    guard let call, let result = call.result, let reason = result.failure else { return nil }
     switch result {
     case .replied:
       // The exit code is the status of the worker's command, but not 0, which is a failure with `--on-exit 0=park`.

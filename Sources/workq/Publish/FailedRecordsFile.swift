@@ -43,20 +43,22 @@ struct FailedRecordsFile: ~Copyable {
     var oldStatus = stat()
     // A terminal or a pipe has a size of 0, like a file that is empty already.
     guard unsafe fstat(descriptor, &oldStatus) == 0, oldStatus.st_size > 0 else { return }
-    let canReplace = pathNamesDirectly(inode: oldStatus.st_ino)
+    let isReplaced = pathNamesDirectly(inode: oldStatus.st_ino) && replaceWithEmptyFile(like: oldStatus)
+    if !isReplaced { _ = ftruncate(descriptor, 0) }
+  }
+
+  /// Renames a new file over the old file, and returns whether `descriptor` refers to the new file now.
+  private func replaceWithEmptyFile(like oldStatus: stat) -> Bool {
     let temporaryPath = FilePath("\(path).\(getpid())")
-    let newFile = canReplace ? Self.createPrivateFile(at: temporaryPath) : nil
-    defer { if let newFile { Glibc.close(newFile) } }
-    if let newFile {
-      // Other users keep their access to the file, as far as this process is permitted to grant it.
-      _ = fchown(newFile, oldStatus.st_uid, oldStatus.st_gid)
-      _ = fchmod(newFile, oldStatus.st_mode & Self.permissionBits)
-      if unsafe rename(temporaryPath.cString, path.cString) == 0 {
-        if dup2(newFile, descriptor) >= 0 { return }
-      }
-      unsafe unlink(temporaryPath.cString)
-    }
-    _ = ftruncate(descriptor, 0)
+    let newFile = unsafe open(temporaryPath.cString, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
+    guard newFile >= 0 else { return false }
+    defer { Glibc.close(newFile) }
+    // Other users keep their access to the file, as far as this process is permitted to grant it.
+    _ = fchown(newFile, oldStatus.st_uid, oldStatus.st_gid)
+    _ = fchmod(newFile, oldStatus.st_mode & Self.permissionBits)
+    if unsafe rename(temporaryPath.cString, path.cString) == 0, dup2(newFile, descriptor) >= 0 { return true }
+    unsafe unlink(temporaryPath.cString)
+    return false
   }
 
   /// Appends a record and the delimiter, unless an earlier write has failed.
@@ -80,9 +82,7 @@ struct FailedRecordsFile: ~Copyable {
     var status = stat()
     let hasStatus = unsafe fstat(descriptor, &status) == 0
     let isRegularFile = hasStatus && status.st_mode & S_IFMT == S_IFREG
-    if isRegularFile, errorNumber == nil {
-      if fsync(descriptor) != 0 { errorNumber = errno }
-    }
+    if isRegularFile, errorNumber == nil, fsync(descriptor) != 0 { errorNumber = errno }
     Glibc.close(descriptor)
     // A symbolic link is not removed, even if the file that it points to is empty.
     if isRegularFile, status.st_size == 0, pathNamesDirectly(inode: status.st_ino) {
@@ -107,12 +107,6 @@ struct FailedRecordsFile: ~Copyable {
     var entryStatus = stat()
     guard unsafe lstat(path.cString, &entryStatus) == 0 else { return false }
     return entryStatus.st_ino == inode
-  }
-
-  /// Creates a file that only its owner can access, and returns its descriptor, or nil after any error.
-  private static func createPrivateFile(at path: FilePath) -> Int32? {
-    let descriptor = unsafe open(path.cString, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-    return descriptor >= 0 ? descriptor : nil
   }
 
   private static func writeFailure(path: FilePath, errorNumber: Int32) -> Failure {

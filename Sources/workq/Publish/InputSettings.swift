@@ -99,16 +99,8 @@ struct InputSettings: Equatable {
   @discardableResult
   func checkFilesAndSumSizes() throws(Failure) -> Int? {
     guard !files.isEmpty else { return StandardStreams.remainingStdinSize }
-    var totalSize = 0
-    var areAllRegular = true
-    for path in files {
-      if let size = try Self.checkedSize(of: path) {
-        if areAllRegular { totalSize += size }
-      } else {
-        areAllRegular = false
-      }
-    }
-    return areAllRegular ? totalSize : nil
+    let sizes: [Int?] = try files.map(Self.checkedSize)
+    return sizes.contains(nil) ? nil : sizes.compactMap(\.self).reduce(0, +)
   }
 
   /// With `--csv`, reads the inputs that can be read twice, to refuse a table before anything is published.

@@ -87,16 +87,13 @@ struct JSONRecord {
       return "not UTF-8: convert it, for example with iconv -f ISO-8859-1 -t UTF-8"
     }
     if error.kind == .tooDeep { return "it is \(JSONParser.excessiveDepth)" }
+    let firstByte = line.first { !isWhitespace($0) }
     if error.kind == .tooManyValues {
-      let isArray = line.first(where: { !isWhitespace($0) }) == UInt8(ascii: "[")
-      return isArray
-        ? unexpectedArrayReason
-        : "it has more than \(maxValueCount) values; put large data into body, as a string"
+      if firstByte == UInt8(ascii: "[") { return unexpectedArrayReason }
+      return "it has more than \(maxValueCount) values; put large data into body, as a string"
     }
     if let reason = multilineValueReason(for: line, error: error) { return reason }
-    guard line.first(where: { !isWhitespace($0) }) == UInt8(ascii: "{") else {
-      return "it is not a JSON object"
-    }
+    guard firstByte == UInt8(ascii: "{") else { return "it is not a JSON object" }
     let next = String(decoding: line[error.index...], as: UTF8.self).prefix(1)
     return "unexpected \(Quoted.bytes(Array(next.utf8))) at byte \(error.index + 1)"
   }

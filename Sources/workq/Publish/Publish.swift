@@ -212,11 +212,9 @@ struct Publish {
       let message = "nothing to publish: there is no spool '\(spool.directory)'"
       if publishSettings.spool.directory != nil {
         console.warning(message)
-      } else if console.isVerbose {
-        console.debug(message)
       } else {
         // A missing default spool is mentioned only at a terminal, because cron would mail the line after each run.
-        console.terminalNote(message)
+        console.debugOrTerminalNote(message)
       }
       return
     }

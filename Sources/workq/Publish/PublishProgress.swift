@@ -13,11 +13,7 @@ struct PublishProgress {
   /// The total size of the inputs in bytes, if known.
   let totalBytes: Int?
   private let startTime: Instant = .now
-  private var nextDrawTime: Instant = .now
-
-  init(totalBytes: Int?) {
-    self.totalBytes = totalBytes
-  }
+  private(set) var nextDrawTime: Instant = .now
 
   /// Redraws the line, unless it was drawn less than `redrawInterval` ago.
   mutating func update(published: Int, bytesRead: Int) {

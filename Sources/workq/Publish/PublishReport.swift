@@ -69,25 +69,22 @@ struct PublishReport {
   }
 
   private func reportSkip(reason: String, json object: JSONObject) {
-    if console.isVerbose {
-      console.debug("skipped: \(reason)")
-    } else {
-      console.terminalNote("skipped: \(reason)")
-    }
+    console.debugOrTerminalNote("skipped: \(reason)")
     if settings.output.isJSON { console.print(object) }
   }
 
   private func printJSON(event: String, recordNumber: Int, envelope: Envelope?, error: String? = nil) {
     let goesToQueue = envelope?.exchange.isEmpty == true
-    let exchange = envelope?.exchange
-    let routingKey = envelope?.routingKey
-    let message = envelope?.message
-    let object: JSONObject = [
+    console.print([
       .event: event, .record: settings.publish.input.isBatch ? recordNumber : nil,
-      .queue: goesToQueue ? routingKey : nil, .exchange: goesToQueue ? nil : exchange,
-      .routingKey: goesToQueue ? nil : routingKey,
-      .messageID: message?.properties.messageID, .bytes: message?.body.count, .error: error,
-    ]
-    console.print(object)
+      .queue: goesToQueue ? envelope?.routingKey : nil, .exchange: goesToQueue ? nil : envelope?.exchange,
+      .routingKey: goesToQueue ? nil : envelope?.routingKey,
+      .messageID: envelope?.message.properties.messageID, .bytes: envelope?.message.body.count, .error: error,
+    ])
   }
+}
+
+extension Console {
+  /// Reports a detail with `--verbose`, and otherwise only at a terminal.
+  func debugOrTerminalNote(_ text: String) { if isVerbose { debug(text) } else { terminalNote(text) } }
 }

@@ -24,13 +24,10 @@ struct PublishTally {
 
     /// The tasks and their reason, such as "records 2, 5-6 (the queue is full)" or "'a.csv' and 3 more (cancelled)".
     var summary: String {
-      "\(taskNames.isEmpty ? recordList : nameList) (\(error.detail))"
-        + (error.brokerError?.bindingHintSuffix ?? "")
-    }
-
-    private var nameList: String {
-      let more = count > taskNames.count ? " and \(count - taskNames.count) more" : ""
-      return taskNames.joined(separator: ", ") + more
+      let list = taskNames.isEmpty ? recordList : taskNames.joined(separator: ", ")
+      let listedCount = taskNames.isEmpty ? recordRanges.reduce(0) { $0 + $1.count } : taskNames.count
+      let more = count > listedCount ? " and \(count - listedCount) more" : ""
+      return "\(list)\(more) (\(error.detail))\(error.brokerError?.bindingHintSuffix ?? "")"
     }
 
     private var recordList: String {
@@ -38,10 +35,8 @@ struct PublishTally {
       let ranges = recordRanges.sorted { $0.lowerBound < $1.lowerBound }.map {
         $0.count == 1 ? "\($0.lowerBound)" : "\($0.lowerBound)-\($0.upperBound)"
       }
-      let unlistedCount = count - recordRanges.reduce(0) { $0 + $1.count }
-      let more = unlistedCount > 0 ? " and \(unlistedCount) more" : ""
       let noun = count == 1 ? "record" : "records"
-      return "\(noun) \(ranges.joined(separator: ", "))\(more)"
+      return "\(noun) \(ranges.joined(separator: ", "))"
     }
   }
 
@@ -72,10 +67,6 @@ struct PublishTally {
   var namedCount: Int { failureGroups.reduce(0) { $0 + $1.taskNames.count } }
   /// The error of the first record that has failed.
   var firstError: PublishError? { failureGroups.first?.error }
-
-  mutating func recordFailure(recordNumber: Int, error: AMQPError, taskName: String? = nil) {
-    recordFailure(recordNumber: recordNumber, error: .broker(error), taskName: taskName)
-  }
 
   mutating func recordFailure(recordNumber: Int, error: PublishError, taskName: String? = nil) {
     failedCount += 1

@@ -9,17 +9,14 @@ struct SpoolLocation {
   /// The directory in which new tasks are stored.
   let directory: FilePath
   /// The directory that the path names literally, if it exists and differs from `directory`.
-  let literalDirectory: FilePath?
+  private(set) var literalDirectory: FilePath?
 
   init(_ path: FilePath) {
-    guard let expanded = path.expandingTilde else {
-      directory = path
-      literalDirectory = nil
-      return
-    }
+    let expanded = path.expandingTilde
+    directory = expanded ?? path
+    guard let expanded else { return }
     // With "./", a path that is pasted from a message into a shell does not name the home directory.
     let literal = FilePath(bytes: Array("./".utf8) + path.bytes)
-    directory = expanded
     literalDirectory = Self.mayExist(literal) && !Self.isSameFile(literal, expanded) ? literal : nil
   }
 

@@ -37,7 +37,9 @@ struct SpoolReport {
   /// Describes the errors of the tasks in a file, and numbers the tasks by their position in that file.
   static func describeRejections(_ errors: [AMQPError]) -> String {
     var tally = PublishTally()
-    for (index, error) in errors.enumerated() { tally.recordFailure(recordNumber: index + 1, error: error) }
+    for (index, error) in errors.enumerated() {
+      tally.recordFailure(recordNumber: index + 1, error: .broker(error))
+    }
     return "the broker refused \(NumberFormat.taskCount(errors.count)): \(tally.failureSummary)"
   }
 

@@ -9,8 +9,7 @@ struct PublishWait {
 
   let waiter: TaskWaiter
   private let settings: Settings
-  private let brokers: BrokerList
-  private let options: Connection.Options
+  private let outbox: OutboxOptions
   private let eventReport: PublishWaitReport
   private let startTime: Instant = .now
 
@@ -25,12 +24,11 @@ struct PublishWait {
   init?(settings: Settings, queue: String, outbox: OutboxOptions, console: Console) {
     guard settings.publish.completionWait != .disabled else { return nil }
     self.settings = settings
-    brokers = outbox.brokers
-    options = outbox.connectionOptions
+    self.outbox = outbox
     eventReport = PublishWaitReport(settings: settings, console: console, startTime: startTime)
     let retryTimeout = settings.publish.retryTimeout
     waiter = TaskWaiter(
-      workQueue: queue, brokers: brokers, options: options,
+      workQueue: queue, brokers: outbox.brokers, options: outbox.connectionOptions,
       retryTimeout: min(retryTimeout, settings.publish.completionWait.timeout ?? retryTimeout),
       report: eventReport.report)
   }
@@ -108,12 +106,12 @@ struct PublishWait {
 
   /// Returns the work queues of the pending tasks that have no consumer; an error only leaves queues out.
   private func fetchQueuesWithoutConsumer() -> [String] {
-    var options = options
+    var options = outbox.connectionOptions
     options.deadline = .after(Self.consumerCheckTimeout)
     var queues: [String] = []
     do throws(AMQPError) {
       var connector = ReconnectingConnection(
-        brokers: brokers, startingAt: .lastReached, options: options, retryTimeout: .zero)
+        brokers: outbox.brokers, startingAt: .lastReached, options: options, retryTimeout: .zero)
       var connection = try connector.open()
       defer { connection.close() }
       for queue in waiter.workQueues {

@@ -5,7 +5,7 @@ internal import WorkQueue
 /// Prints the events of `workq wait`.
 final class WaitReport {
   private let output: OutputSettings
-  private let console: Console
+  private var console: Console { output.console }
   /// The counts of each queue that `--json` has printed last.
   private var printedCounts: [String: [Int]] = [:]
   /// The highest number of remaining tasks so far, and when it was first counted; the time left is estimated from there.
@@ -13,7 +13,6 @@ final class WaitReport {
 
   init(output: OutputSettings) {
     self.output = output
-    console = output.console
   }
 
   func report(_ event: QueueWaiter.Event) {

@@ -25,7 +25,7 @@ import Testing
   @Test func `the exit status is 3 for a partly published batch, otherwise that of the first failure`() {
     let refuse: (inout PublishTally) -> Void = {
       $0.recordFailure(
-        recordNumber: 2, error: AMQPError(.invalidMessage, operation: "publish", detail: "full"))
+        recordNumber: 2, error: .broker(AMQPError(.invalidMessage, operation: "publish", detail: "full")))
     }
     let refused = failure(refuse)
     #expect(refused?.status == .dataError)
@@ -40,7 +40,7 @@ import Testing
       as [(AMQPError.Kind, workq.ExitStatus)]
     {
       let found = failure {
-        $0.recordFailure(recordNumber: 1, error: AMQPError(kind, operation: "publish", detail: "so"))
+        $0.recordFailure(recordNumber: 1, error: .broker(AMQPError(kind, operation: "publish", detail: "so")))
       }
       #expect(found?.status == status)
     }
@@ -50,7 +50,7 @@ import Testing
     let aborted = failure {
       $0.abortError = .broker(lost)
       $0.recordFailure(
-        recordNumber: 1, error: AMQPError(.connectionLost, operation: "publish", detail: "gone"))
+        recordNumber: 1, error: .broker(AMQPError(.connectionLost, operation: "publish", detail: "gone")))
       $0.firstUnreadRecordNumber = 2
     }
     #expect(aborted?.status == .unavailable)

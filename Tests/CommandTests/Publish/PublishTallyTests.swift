@@ -11,7 +11,7 @@ import Testing
 
   private func tally(_ failures: [(Int, AMQPError)]) -> PublishTally {
     var tally = PublishTally()
-    for (number, failure) in failures { tally.recordFailure(recordNumber: number, error: failure) }
+    for (number, failure) in failures { tally.recordFailure(recordNumber: number, error: .broker(failure)) }
     return tally
   }
 
