@@ -86,11 +86,9 @@ struct Cancel {
   /// Asks for the workers of the named queue, or else finds the only queue whose workers have a matching task.
   private func findWorkers(on connection: inout Connection) throws -> QueueWorkers {
     let idPrefix = typedID.text
-    if settings.hasExplicitQueue {
-      let queue = try settings.connection.queueNames(settings.operands)[0]
-      return try QueueWorkers.collect(forQueue: queue, idPrefix: idPrefix, on: &connection)[0]
-    }
-    let workersByQueue = try QueueWorkers.collect(forQueue: nil, idPrefix: idPrefix, on: &connection)
+    let queue = try settings.hasExplicitQueue ? settings.connection.queueNames(settings.operands)[0] : nil
+    let workersByQueue = try QueueWorkers.collect(forQueue: queue, idPrefix: idPrefix, on: &connection)
+    if queue != nil { return workersByQueue[0] }
     let candidates = workersByQueue.filter { $0.messageIDs.contains(where: typedID.matches) }
     guard candidates.count < 2 else {
       let names = candidates.map { "'\($0.queue)'" }.joined(separator: ", ")

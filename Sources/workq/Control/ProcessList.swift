@@ -35,10 +35,9 @@ struct ProcessList {
     on connection: inout Connection
   ) throws(AMQPError) -> [QueueWorkers] {
     var workersByQueue = try QueueWorkers.collect(forQueue: queue, queueType: queueType, on: &connection)
-    if let filter = settings.control.workerFilter {
-      for index in workersByQueue.indices {
-        workersByQueue[index].keepReplies { $0.matches(workerFilter: filter) }
-      }
+    guard let filter = settings.control.workerFilter else { return workersByQueue }
+    for index in workersByQueue.indices {
+      workersByQueue[index].keepReplies { $0.matches(workerFilter: filter) }
     }
     return workersByQueue
   }

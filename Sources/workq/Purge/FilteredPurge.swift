@@ -7,15 +7,14 @@ internal import WorkQueue
 /// resolves abbreviated IDs and counts the tasks for the question, and is skipped if neither is needed.
 struct FilteredPurge {
   private let settings: Settings
-  private let console: Console
   private var search: TaskSearch
 
   init(_ settings: Settings, browser: ReportingBrowser) {
     self.settings = settings
-    console = settings.output.console
     search = TaskSearch(settings, browser: browser)
   }
 
+  private var console: Console { settings.output.console }
   private var idSelection: IDSelection { search.idSelection }
   /// The queues to search, each with its filter, whose IDs are not resolved.
   private var sources: [QueueBrowser.Options] { search.queues.map { $0.browserOptions(for: .look()) } }

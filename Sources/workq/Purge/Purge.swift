@@ -55,8 +55,7 @@ struct Purge {
   private func readFamilies(of names: [String], registry: RegistryContents?, on connection: inout Connection)
     throws(AMQPError) -> [FamilySnapshot]
   {
-    let registeredNames = settings.queueFamily.registeredNames(
-      in: registry ?? RegistryContents(), includingListedDelays: hasFilter)
+    let registeredNames = settings.queueFamily.registeredNames(in: registry, includingListedDelays: hasFilter)
     var reader = QueueStatusReader(
       families: names.map { family(of: $0, registeredNames: registeredNames[$0] ?? []) })
     return try reader.readFamilies(on: &connection)

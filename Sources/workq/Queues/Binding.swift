@@ -35,9 +35,8 @@ struct Binding: Equatable {
       do throws(AMQPError) {
         try connection.perform(.bind(queue, exchange: reading.exchange, routingKey: reading.routingKey))
         return
-      } catch {
+      } catch  where [.notFound, .accessRefused].contains(error.kind) {
         // The broker checks the permission first, so it also refuses access to an exchange that does not exist.
-        guard [.notFound, .accessRefused].contains(error.kind) else { throw error }
         errors.append(error)
       }
     }

@@ -5,7 +5,7 @@ internal import WorkQueue
 enum DeclareAdvice {
   static let lengthLimits: [String] = ["x-max-length", "x-max-length-bytes"]
   /// The delivery limit that is as good as none, because a worker that exits every minute needs two years to reach it.
-  private static let unreachableDeliveryLimit: Int64 = 1_000_000
+  fileprivate static let unreachableDeliveryLimit: Int64 = 1_000_000
 
   /// Returns a warning if the only name on the command line was taken as the value of `--dead-letter`.
   static func deadLetterOperandWarning(for settings: Settings) -> String? {
@@ -58,20 +58,16 @@ enum DeclareAdvice {
   }
 
   private static func lostSafeguards(replacing old: Queue, by new: Queue) -> String? {
-    func hasNoDeliveryLimit(_ queue: Queue) -> Bool {
-      queue.arguments["x-delivery-limit"]?.integer.map { $0 < 0 || $0 >= unreachableDeliveryLimit } == true
-    }
-    func refusesWhenFull(_ queue: Queue) -> Bool { queue.arguments["x-overflow"]?.text == "reject-publish" }
-    guard old.arguments.queueType != .classic, hasNoDeliveryLimit(old) || refusesWhenFull(old) else {
+    guard old.arguments.queueType != .classic, old.hasNoDeliveryLimit || old.refusesWhenFull else {
       return nil
     }
     var dangers: [String] = []
     if new.arguments.queueType != .quorum {
       dangers.append("if the power fails")
-    } else if hasNoDeliveryLimit(old), !hasNoDeliveryLimit(new) {
+    } else if old.hasNoDeliveryLimit, !new.hasNoDeliveryLimit {
       dangers.append("if they are requeued too often")
     }
-    if refusesWhenFull(old), !refusesWhenFull(new) { dangers.append("if it becomes full") }
+    if old.refusesWhenFull, !new.refusesWhenFull { dangers.append("if it becomes full") }
     guard !dangers.isEmpty else { return nil }
     return
       "can lose tasks \(dangers.joined(separator: " or ")) (see THE DEFAULT QUEUE in 'man workq-queues')"
@@ -101,22 +97,14 @@ enum DeclareAdvice {
   /// Returns the warning that applies if a new queue with a length limit and `reject-publish` is a quorum queue.
   static func refusedCopyWarning(ifQuorum queue: Queue, on version: BrokerVersion?) -> String? {
     guard rejectsWithoutDeadLetters(queue), version?.hasDefaultDeliveryLimit == true else { return nil }
-    // A negative limit turns the delivery limit off.
-    if let limit = queue.arguments["x-delivery-limit"]?.integer,
-      limit < 0 || limit >= unreachableDeliveryLimit
-    {
-      return nil
-    }
+    guard !queue.hasNoDeliveryLimit else { return nil }
     return
       "despite reject-publish, the quorum queue '\(queue.name)' can drop tasks at its delivery limit, because it refuses "
       + "the workers' copies of them while it is full (to keep them, create it with --dead-letter)"
   }
 
   private static func rejectsWithoutDeadLetters(_ queue: Queue) -> Bool {
-    let arguments = queue.arguments
-    let hasLengthLimit = lengthLimits.contains { arguments[$0] != nil }
-    return hasLengthLimit && arguments["x-overflow"]?.text == "reject-publish"
-      && arguments["x-dead-letter-exchange"] == nil
+    queue.hasLengthLimit && queue.refusesWhenFull && queue.arguments["x-dead-letter-exchange"] == nil
   }
 
   /// Returns a warning if a new queue drops its oldest tasks, although the user has not said `--overflow drop-head`.
@@ -171,11 +159,8 @@ enum DeclareAdvice {
   /// Such a queue finds no task to drop, and tries again for ever (`rabbit_fifo:evaluate_limit0`; seen on RabbitMQ 4.3.6).
   /// `LimitAdviceTests` tests only the warning, because the queue does not recover even after a restart.
   private static func hangWarnings(for queue: Queue, on version: BrokerVersion) -> [String] {
-    let arguments: FieldTable = queue.arguments
-    guard arguments["x-delayed-retry-type"] != nil, version.supportsDelayedRetry else { return [] }
-    guard lengthLimits.contains(where: { arguments[$0] != nil }),
-      arguments["x-overflow"]?.text != "reject-publish"
-    else { return [] }
+    guard queue.arguments["x-delayed-retry-type"] != nil, version.supportsDelayedRetry else { return [] }
+    guard queue.hasLengthLimit, !queue.refusesWhenFull else { return [] }
     return [
       "with --retry-delay, a length limit and drop-head, the queue hangs for good once its delayed retries exceed "
         + "the limit, unless a policy sets reject-publish (to prevent that, create it with --overflow "
@@ -217,6 +202,17 @@ enum DeclareAdvice {
       warnings.append(warning(about: "--retry-delay", minVersion: "4.3"))
     }
     return warnings
+  }
+}
+
+extension Queue {
+  var refusesWhenFull: Bool { arguments["x-overflow"]?.text == "reject-publish" }
+  fileprivate var hasLengthLimit: Bool { DeclareAdvice.lengthLimits.contains { arguments[$0] != nil } }
+
+  /// Whether the delivery limit is out of reach, or is turned off by a negative value.
+  fileprivate var hasNoDeliveryLimit: Bool {
+    arguments["x-delivery-limit"]?.integer.map { $0 < 0 || $0 >= DeclareAdvice.unreachableDeliveryLimit }
+      == true
   }
 }
 

@@ -14,8 +14,7 @@ enum ListedQueues {
     // Errors are ignored, because a shell does not show them while it completes a word.
     try? settings.forShellCompletion.withConnection(for: "completion", by: .after(timeout)) { connection, _ in
       let registry = try QueueRegistry.read(at: connection.address, options: connection.options)
-      entries = settings.queueFamily.registeredNames(
-        in: registry ?? RegistryContents(), includingListedDelays: true)
+      entries = settings.queueFamily.registeredNames(in: registry, includingListedDelays: true)
       // The default queue is only listed after a failure.
       let defaultQueue = ConnectionSettings.defaultQueue
       if entries[defaultQueue] == nil, try connection.status(ofQueue: defaultQueue) != nil {

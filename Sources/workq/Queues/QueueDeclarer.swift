@@ -91,9 +91,8 @@ extension Connection {
       return try probe(aboutQueue: name) { (connection) throws(AMQPError) in
         try connection.detectType(ofQueue: name)
       }
-    } catch {
+    } catch  where error.kind == .accessRefused || survivedUnencodableReply(error) {
       // A user who may declare a queue does not always have the read permission that `basic.consume` needs.
-      guard error.kind == .accessRefused || survivedUnencodableReply(error) else { throw error }
       return nil
     }
   }

@@ -70,8 +70,7 @@ struct QueueDifference: Equatable {
     do throws(AMQPError) {
       try connection.perform(.declare(probe))
       return first
-    } catch {
-      guard error.kind == .preconditionFailed else { throw error }
+    } catch  where error.kind == .preconditionFailed {
       guard let second = error.mismatch else { return first }
       if second.property == deadLetterRoutingKey, second.currentValue == unsetValue { return first }
       return QueueDifference(property: second.property, currentValue: second.currentValue, declaration: probe)

@@ -19,12 +19,13 @@ struct QueueFamilySettings: Equatable {
   /// The workers' delay before the first retry.
   var retryDelay: Duration { retryPolicy.initialDelay }
 
-  /// Returns the related queues in the registry by their work queues.
+  /// Returns the related queues in the registry by their work queues, which are none without a registry.
   ///
   /// The delay queues are among them for `--delay all`, and with `includingListedDelays`.
-  func registeredNames(in registry: RegistryContents, includingListedDelays: Bool = false)
+  func registeredNames(in registry: RegistryContents?, includingListedDelays: Bool = false)
     -> QueueRegistry.Entries
   {
+    guard let registry else { return [:] }
     guard includesListedDelays || includingListedDelays else { return registry.entries }
     return registry.entries.merging(registry.delayQueueNames(at: WallClock.secondsSince1970)) { $0.union($1) }
   }
@@ -59,35 +60,28 @@ extension QueueFamilySettings {
   static let optionGroupTitle: String = "Names of other queues"
 
   /// The group with all options for the names of related queues.
-  static var optionGroup: OptionGroup {
-    optionGroup(with: [failedQueueOption] + retryOptions + [delayOption])
-  }
+  static var optionGroup: OptionGroup { optionGroup(adding: [delayOption]) }
 
-  /// Returns the group for a subcommand that has only some of the options.
-  static func optionGroup(with options: [Option]) -> OptionGroup {
+  /// Returns the group with the options for the failed queue and the retry queues, followed by `otherOptions`.
+  static func optionGroup(adding otherOptions: [Option]) -> OptionGroup {
     OptionGroup(
       title: optionGroupTitle,
-      introduction: "Repeat the settings of the queue's workers; see workq-queues(7).", options: options)
-  }
-
-  static var retryOptions: [Option] {
-    [
-      .value(
-        "retry-delay", valueName: "duration", common: true, default: "10s",
-        summary: "The workers' delay before the first retry",
-        apply: OptionValue.duration { $0.queueFamily.retryPolicy.initialDelay = $1 }),
-      .value(
-        "retry-max-delay", valueName: "duration", common: true, default: "1h",
-        summary: "The --retry-max-delay of the queue's workers",
-        apply: OptionValue.duration { $0.queueFamily.retryPolicy.maxDelay = $1 }),
-    ]
-  }
-
-  static var failedQueueOption: Option {
-    .value(
-      "failed-queue", valueName: "name", complete: .allQueues, common: true,
-      summary: "Queue with the parked tasks",
-      details: "The default is `QUEUE.failed`.", apply: OptionValue.queue { $0.queueFamily.failedQueue = $1 })
+      introduction: "Repeat the settings of the queue's workers; see workq-queues(7).",
+      options: [
+        .value(
+          "failed-queue", valueName: "name", complete: .allQueues, common: true,
+          summary: "Queue with the parked tasks",
+          details: "The default is `QUEUE.failed`.",
+          apply: OptionValue.queue { $0.queueFamily.failedQueue = $1 }),
+        .value(
+          "retry-delay", valueName: "duration", common: true, default: "10s",
+          summary: "The workers' delay before the first retry",
+          apply: OptionValue.duration { $0.queueFamily.retryPolicy.initialDelay = $1 }),
+        .value(
+          "retry-max-delay", valueName: "duration", common: true, default: "1h",
+          summary: "The --retry-max-delay of the queue's workers",
+          apply: OptionValue.duration { $0.queueFamily.retryPolicy.maxDelay = $1 }),
+      ] + otherOptions)
   }
 
   static var delayOption: Option {

@@ -105,10 +105,7 @@ extension Settings {
     do throws(AMQPError) {
       let contents = try QueueRegistry.read(at: connection.address, options: connection.options)
       return contents.map(RegistrySnapshot.found) ?? .missing
-    } catch {
-      guard !selectsAllQueues, !queueFamily.includesListedDelays, error.kind != .interrupted else {
-        throw error
-      }
+    } catch  where !selectsAllQueues && !queueFamily.includesListedDelays && error.kind != .interrupted {
       let consequence =
         targetsAllQueues
         ? "looking only at '\(ConnectionSettings.defaultQueue)'"
@@ -134,8 +131,7 @@ extension Settings {
   {
     do throws(AMQPError) {
       return try QueueWorkers.collectStates(forQueue: queue, on: &connection).first
-    } catch {
-      guard error.kind != .interrupted else { throw error }
+    } catch  where error.kind != .interrupted {
       output.console.debug(error.fullDescription)
       return nil
     }
@@ -154,30 +150,22 @@ extension Settings {
     _ items: some Sequence<Item>, on connection: inout Connection,
     body: (Item, inout Connection) throws -> Void
   ) throws -> Failure? {
+    let errorsOfAllItems: [AMQPError.Kind] = [.interrupted, .connectionLost, .timedOut]
     var firstFailure: Failure?
-    var hasPreviousItemFailed = false
+    var failure: Failure?
     for item in items {
       // The broker may have closed the connection because of the previous item's queue.
-      if hasPreviousItemFailed {
-        connection = try connection.openAnother()
-      }
-      hasPreviousItemFailed = false
+      if failure != nil { connection = try connection.openAnother() }
       do {
         try body(item, &connection)
-      } catch {
-        let brokerError = error as? AMQPError
-        if let brokerError, [.interrupted, .connectionLost, .timedOut].contains(brokerError.kind) {
-          throw brokerError
-        }
-        let brokerFailure = brokerError.map { Failure($0, at: connection.address.location) }
-        guard let failure = brokerFailure ?? (error as? Failure) else { throw error }
-        if firstFailure == nil {
-          firstFailure = failure
-        } else {
-          output.console.warning(failure.message)
-        }
-        hasPreviousItemFailed = true
+        failure = nil
+      } catch let error as AMQPError where !errorsOfAllItems.contains(error.kind) {
+        failure = Failure(error, at: connection.address.location)
+      } catch let error as Failure {
+        failure = error
       }
+      if let failure, firstFailure != nil { output.console.warning(failure.message) }
+      firstFailure = firstFailure ?? failure
     }
     return firstFailure
   }

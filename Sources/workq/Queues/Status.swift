@@ -24,11 +24,8 @@ struct Status {
   }
 
   func run() throws {
-    if let interval = settings.watchInterval {
-      try watch(every: interval)
-    } else {
-      try reportOnce()
-    }
+    guard let interval = settings.watchInterval else { return try reportOnce() }
+    try watch(every: interval)
   }
 
   private func watch(every interval: Duration) throws {

@@ -9,15 +9,10 @@ internal import WorkQueue
 struct ConversionListing {
   private static let signalPollInterval: Duration = .milliseconds(100)
 
-  private let plan: RecreatePlan
-  private let options: Connection.Options
+  let plan: RecreatePlan
+  let options: Connection.Options
   /// Whether the queue is yet to be listed before tasks move.
-  private var isPending: Bool = true
-
-  init(plan: RecreatePlan, options: Connection.Options) {
-    self.plan = plan
-    self.options = options
-  }
+  private(set) var isPending: Bool = true
 
   /// Tries to list the queue without waiting for an alarm's end, which the change of an empty queue does not need.
   mutating func list() {

@@ -7,16 +7,11 @@ internal import WorkQueue
 /// count take the place of that condition, so a task that arrives in the moment after the count is lost. So are dead letters
 /// that the queue keeps for a full or missing target, because AMQP cannot count them.
 struct EmptyQueueDeleter {
-  private let plan: RecreatePlan
-  private let lock: RecreateLock
+  let plan: RecreatePlan
+  let lock: RecreateLock
   private(set) var deletedTaskCount: Int = 0
   /// Whether an unconditional deletion has had no response, so that the broker may still delete what enters the queue.
   private(set) var isDeletionPending: Bool = false
-
-  init(plan: RecreatePlan, lock: RecreateLock) {
-    self.plan = plan
-    self.lock = lock
-  }
 
   /// Deletes the queue that is to be replaced, unless the `hold` on its due tasks has ended.
   mutating func deleteOldQueue(on connection: Connection, hold: DueTaskHold?) throws {

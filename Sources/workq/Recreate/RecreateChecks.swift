@@ -140,7 +140,7 @@ struct RecreateChecks {
       properties.first { queue.arguments[$0] != nil }.flatMap(QueueSettings.option)
     }
     if let option = firstOption(for: ["x-message-ttl", "x-expires"]) { return option }
-    guard queue.arguments["x-overflow"]?.text != "reject-publish" else { return nil }
+    guard !queue.refusesWhenFull else { return nil }
     return firstOption(for: DeclareAdvice.lengthLimits).map { "\($0) without --overflow reject-publish" }
   }
 

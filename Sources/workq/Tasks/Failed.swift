@@ -56,9 +56,8 @@ struct Failed {
       list.flush()
       bufferedConsole.flush()
       if failure == nil { try browser.checkForMissedTasks() }
-      var hint: String?
-      if parkedCounts.isEmpty, failure == nil { hint = try fetchNoWorkerHint(for: families, on: &connection) }
       if failure == nil || !parkedCounts.isEmpty {
+        let hint = try parkedCounts.isEmpty ? fetchNoWorkerHint(for: families, on: &connection) : nil
         let result =
           parkedCounts.isEmpty && retryCount == 0
           ? noFailuresText(for: families, search: search, hasSeenRetries: retryFailure == nil)
@@ -231,10 +230,7 @@ extension Failed {
         workq-peek(1).
         --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
         """,
-      optionGroups: {
-        let nameOptions = [QueueFamilySettings.failedQueueOption] + QueueFamilySettings.retryOptions
-        return [optionGroup, QueueFamilySettings.optionGroup(with: nameOptions)]
-      },
+      optionGroups: { [optionGroup, QueueFamilySettings.optionGroup(adding: [])] },
       validate: { (settings) throws(UsageError) in try settings.validateAllQueuesOption() },
       run: { settings in try settings.withBrowser { try Failed(settings: settings, browser: $0).run() } })
   }

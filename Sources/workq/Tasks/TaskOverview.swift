@@ -13,7 +13,6 @@ struct TaskOverview {
 
   private let settings: Settings
   private let workQueue: String
-  private let console: Console
   private let bufferedConsole: Console
   private var search: TaskSearch
   private var outcome: SearchOutcome = SearchOutcome()
@@ -38,11 +37,11 @@ struct TaskOverview {
     self.settings = settings
     self.workQueue = workQueue
     self.bufferedConsole = bufferedConsole
-    console = settings.output.console
     search = TaskSearch(settings, browser: browser)
     list = TaskList(layout: TaskList.layoutWithDueTime, printLine: bufferedConsole.print)
   }
 
+  private var console: Console { settings.output.console }
   private var hasFilter: Bool { !settings.filter.includesAll }
   private var maxCount: Int { settings.peek.shownCount(hasFilter: hasFilter) }
 
@@ -81,8 +80,7 @@ struct TaskOverview {
     if registry == nil, !names.namesDelays {
       gaps.append("delayed tasks (without the list of queues, give their delays with --delay)")
     }
-    let registeredNames = names.registeredNames(
-      in: registry ?? RegistryContents(), includingListedDelays: true)
+    let registeredNames = names.registeredNames(in: registry, includingListedDelays: true)
     var family = names.family(of: workQueue, registeredNames: registeredNames[workQueue] ?? [])
     // The broker logs each wrong guess. But the registry can lack a retry queue, which a search or a save must not miss.
     if hasFilter || settings.peek.maxCount != nil || registry == nil {
