@@ -18,8 +18,7 @@ extension Duration {
   ///
   /// A single number without a unit means seconds. Several parts each need a unit, from the largest to the smallest.
   package init?(argument: String) {
-    let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
-    func isNumeric(_ byte: UInt8) -> Bool { digits.contains(byte) || byte == UInt8(ascii: ".") }
+    func isNumeric(_ byte: UInt8) -> Bool { byte.isASCIIDigit || byte == UInt8(ascii: ".") }
     var rest = (argument.utf8.allSatisfy(isNumeric) ? argument + "s" : argument).utf8[...]
     var milliseconds: Double = 0
     var previousUnitLength: Double = .infinity

@@ -260,7 +260,7 @@ extension Address {
   private static func parseNumber(
     _ digits: some Collection<UInt8>, in range: ClosedRange<Int>, errorDetail: String
   ) throws(AMQPError) -> Int {
-    guard digits.allSatisfy({ (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }),
+    guard digits.allSatisfy(\.isASCIIDigit),
       let number = Int(String(decoding: digits, as: UTF8.self)), range.contains(number)
     else { throw badURLError(errorDetail) }
     return number

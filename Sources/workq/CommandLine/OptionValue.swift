@@ -92,7 +92,7 @@ enum OptionValue {
     let number = text.lowercased()
     let shift = ["k": 10, "m": 20, "g": 30][number.suffix(1)] ?? 0
     let digits = shift > 0 ? number.dropLast() : number[...]
-    guard digits.utf8.allSatisfy(isDigit), let size = Int64(digits), size <= .max >> shift
+    guard digits.utf8.allSatisfy(\.isASCIIDigit), let size = Int64(digits), size <= .max >> shift
     else { throw UsageError("invalid size '\(Quoted.escaped(text))'", advice: "use 512, 64k, 16M or 2G") }
     return size << shift
   }
@@ -128,14 +128,10 @@ enum OptionValue {
     // An integer that does not fit into `Int64` is refused, because a floating-point number would change its value, and
     // RabbitMQ has no wider integer type (see `JSONValue.asFieldValue()`).
     guard text.utf8.contains(where: { ".eE".utf8.contains($0) }),
-      text.utf8.allSatisfy({ isDigit($0) || ".-+eE".utf8.contains($0) }),
+      text.utf8.allSatisfy({ $0.isASCIIDigit || ".-+eE".utf8.contains($0) }),
       let number = Double(text), number.isFinite
     else { return nil }
     return .double(number)
-  }
-
-  private static func isDigit(_ byte: UInt8) -> Bool {
-    (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte)
   }
 
   /// Returns the setter for an option whose value is a path.
@@ -144,17 +140,15 @@ enum OptionValue {
   /// literal path, that file is used, as it would be by any other program.
   static func path(_ set: @escaping (inout Settings, FilePath) -> Void) -> Setter {
     { (settings, value) in
-      let path = FilePath(bytes: value.octets)
-      guard let expanded = path.expandingTilde else {
-        set(&settings, path)
-        return
+      var path = FilePath(bytes: value.octets)
+      if let expanded = path.expandingTilde {
+        let literalPathExists = unsafe access(path.cString, F_OK) == 0
+        if literalPathExists {
+          settings.terminalNotes.append("using './\(path)', because it exists, and not '\(expanded)'")
+        } else {
+          path = expanded
+        }
       }
-      let literalPathExists = unsafe access(path.cString, F_OK) == 0
-      guard literalPathExists else {
-        set(&settings, expanded)
-        return
-      }
-      settings.terminalNotes.append("using './\(path)', because it exists, and not '\(expanded)'")
       set(&settings, path)
     }
   }

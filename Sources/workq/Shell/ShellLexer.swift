@@ -1,3 +1,5 @@
+internal import SystemSupport
+
 /// Splits a POSIX shell script into words and operators.
 ///
 /// The tokens only serve to find mistakes in a script, so the lexer accepts any text and never fails. It skips
@@ -67,12 +69,10 @@ struct ShellLexer {
         tokens.append(.ampersandOfRedirection)
       case ";", "&", "|":
         tokens.append(scanControlOperator())
+      case _ where isAtRedirection:
+        tokens += scanRedirection()
       default:
-        if isAtRedirection {
-          tokens += scanRedirection()
-        } else {
-          tokens.append(.word(scanWord()))
-        }
+        tokens.append(.word(scanWord()))
       }
     }
     return tokens
@@ -90,12 +90,12 @@ struct ShellLexer {
 
   /// Whether `<` or `>` comes next, with or without the number of a descriptor before it.
   private var isAtRedirection: Bool {
-    guard let byte = remaining.first(where: { !Self.isDigit($0) }) else { return false }
+    guard let byte = remaining.first(where: { !$0.isASCIIDigit }) else { return false }
     return "<>".utf8.contains(byte)
   }
 
   private mutating func scanRedirection() -> [Token] {
-    let descriptor = scan(while: Self.isDigit)
+    let descriptor = scan(while: \.isASCIIDigit)
     let symbol = String(decoding: scan { "<>&".utf8.contains($0) }, as: UTF8.self)
     assert(!symbol.isEmpty, "a redirection has an operator")
     let isDescriptorZero = descriptor.isEmpty || descriptor.elementsEqual("0".utf8)
@@ -155,7 +155,7 @@ struct ShellLexer {
       let parameter = scan(through: "}")
       word.bytes += parameter
       word.parameters.append(String(decoding: parameter, as: UTF8.self))
-    } else if let byte = remaining.first, Self.isDigit(byte) || "@*#".utf8.contains(byte) {
+    } else if let byte = remaining.first, byte.isASCIIDigit || "@*#".utf8.contains(byte) {
       word.bytes.append(remaining.removeFirst())
       word.parameters.append(String(Unicode.Scalar(byte)))
     }
@@ -185,9 +185,5 @@ struct ShellLexer {
     let bytes = scan(upTo: terminator)
     remaining = remaining.dropFirst()
     return bytes
-  }
-
-  private static func isDigit(_ byte: UInt8) -> Bool {
-    (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte)
   }
 }
