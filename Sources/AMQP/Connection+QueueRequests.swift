@@ -58,12 +58,13 @@ extension Connection {
 
   private func appendMethod(for request: QueueRequest, on channel: inout Channel) throws(AMQPError) {
     defer { pool.recycle() }
-    let operation = request.operation
+    func sendRequest(_ id: amqp_method_number_t, method: UnsafeMutableRawPointer) throws(AMQPError) {
+      try unsafe channel.sendRequest(id, method: method, using: &writer, operation: request.operation)
+    }
     switch request {
     case .declare(let queue, let isPassive):
       var declare = try unsafe declareMethod(for: queue, isPassive: isPassive)
-      try unsafe channel.sendRequest(
-        AMQP_QUEUE_DECLARE_METHOD, method: &declare, using: &writer, operation: operation)
+      try unsafe sendRequest(AMQP_QUEUE_DECLARE_METHOD, method: &declare)
     case .declarePassiveUnlessLocked(let name, let lock):
       var test = unsafe amqp_queue_delete_t(
         ticket: 0, queue: try pool.shortString(lock), if_unused: 0, if_empty: 0, nowait: 1)
@@ -72,26 +73,22 @@ extension Connection {
       try unsafe writer.appendMethod(AMQP_QUEUE_DELETE_METHOD, on: channel.number, fields: &test)
       try unsafe writer.appendMethod(AMQP_QUEUE_DECLARE_METHOD, on: channel.number, fields: &inspect)
       unsafe test.nowait = 0
-      try unsafe channel.sendRequest(
-        AMQP_QUEUE_DELETE_METHOD, method: &test, using: &writer, operation: operation)
+      try unsafe sendRequest(AMQP_QUEUE_DELETE_METHOD, method: &test)
     case .purge(let name):
       var purge = unsafe amqp_queue_purge_t(ticket: 0, queue: try pool.shortString(name), nowait: 0)
-      try unsafe channel.sendRequest(
-        AMQP_QUEUE_PURGE_METHOD, method: &purge, using: &writer, operation: operation)
+      try unsafe sendRequest(AMQP_QUEUE_PURGE_METHOD, method: &purge)
     case .delete(let name, let ifUnused, let ifEmpty):
       var delete = unsafe amqp_queue_delete_t(
         ticket: 0, queue: try pool.shortString(name), if_unused: ifUnused ? 1 : 0, if_empty: ifEmpty ? 1 : 0,
         nowait: 0)
-      try unsafe channel.sendRequest(
-        AMQP_QUEUE_DELETE_METHOD, method: &delete, using: &writer, operation: operation)
+      try unsafe sendRequest(AMQP_QUEUE_DELETE_METHOD, method: &delete)
     case .bind(let name, let exchange, let routingKey):
       var bind = unsafe amqp_queue_bind_t(
         ticket: 0, queue: try pool.shortString(name),
         exchange: try pool.shortString(exchange, describedAs: "the exchange's name"),
         routing_key: try pool.shortString(routingKey, describedAs: "the routing key"), nowait: 0,
         arguments: pool.table([:]))
-      try unsafe channel.sendRequest(
-        AMQP_QUEUE_BIND_METHOD, method: &bind, using: &writer, operation: operation)
+      try unsafe sendRequest(AMQP_QUEUE_BIND_METHOD, method: &bind)
     }
   }
 

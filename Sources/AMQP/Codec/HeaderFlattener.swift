@@ -30,10 +30,6 @@ struct HeaderFlattener {
     try? flattener.flatten()
   }
 
-  private init(frame: UnsafeMutableRawBufferPointer) {
-    unsafe self.frame = frame
-  }
-
   private mutating func flatten() throws(Malformed) {
     try skip(FrameLayout.prefixSize + FrameLayout.contentHeaderPrefixSize)
     let flags = try readInteger(byteCount: 2)

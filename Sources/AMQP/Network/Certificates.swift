@@ -39,13 +39,8 @@ enum Certificates {
 
   /// Returns whether a directory has a file with a name such as "3513523f.0", by which OpenSSL finds a certificate.
   private static func hasHashedCertificates(_ directory: String) -> Bool {
-    guard let stream = unsafe opendir(directory) else { return false }
-    defer { unsafe closedir(stream) }
-    while let entry = unsafe readdir(stream) {
-      let name = unsafe withUnsafeBytes(of: &entry.pointee.d_name) { unsafe Array($0.prefix { $0 != 0 }) }
-      if name.count == 10 && name.suffix(2) == [UInt8(ascii: "."), UInt8(ascii: "0")] { return true }
-    }
-    return false
+    let names: [String] = (try? Files.list(FilePath(directory))) ?? []
+    return names.contains { $0.utf8.count == 10 && $0.hasSuffix(".0") }
   }
 
   // MARK: The broker's certificate

@@ -72,18 +72,16 @@ internal import SystemSupport
     let hasResult = isDone.load(ordering: .acquiring)
     guard hasResult || deadline.hasPassed else { return nil }
     getent = nil
+    let operation: String = "look up '\(host)'"
     switch hasResult ? lookupStatus : EAI_AGAIN {
     case 0: return resolvedEndpoints
     case EAI_AGAIN:
-      throw AMQPError(
-        .unresolvable, operation: "look up '\(host)'", detail: "no name server answered in time")
+      throw AMQPError(.unresolvable, operation: operation, detail: "no name server answered in time")
     case EAI_MEMORY:
       throw AMQPError(
-        .resourceShortage, operation: "look up '\(host)'",
-        detail: "there are no descriptors or memory left for it")
+        .resourceShortage, operation: operation, detail: "there are no descriptors or memory left for it")
     case let code:
-      throw AMQPError(
-        .unresolvable, operation: "look up '\(host)'", detail: unsafe String(cString: gai_strerror(code)))
+      throw AMQPError(.unresolvable, operation: operation, detail: unsafe String(cString: gai_strerror(code)))
     }
   }
 

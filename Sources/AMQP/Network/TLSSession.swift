@@ -91,11 +91,7 @@ final class TLSSession {
     if !isIPAddress {
       unsafe X509_VERIFY_PARAM_set_hostflags(parameters, UInt32(X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS))
       // An empty name is refused, because OpenSSL would then accept a certificate for any host.
-      let isHostSet =
-        if serverName.isEmpty { false } else {
-          unsafe X509_VERIFY_PARAM_set1_host(parameters, serverName, 0) == 1
-        }
-      guard isHostSet else {
+      guard !serverName.isEmpty, unsafe X509_VERIFY_PARAM_set1_host(parameters, serverName, 0) == 1 else {
         throw AMQPError(
           .tls, operation: "connect",
           detail: "the broker's certificate cannot be verified without a valid host name")
