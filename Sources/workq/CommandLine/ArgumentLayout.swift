@@ -38,8 +38,18 @@ struct ArgumentLayout: Equatable {
   private(set) var idsReadAsOptions: [MisreadID] = []
   private(set) var splitDurations: [SplitDuration] = []
 
-  /// Records the option that `scanner` has just returned.
-  mutating func record(
+  /// Records the token that `scanner` has just returned, which stands before `--` or directly after it.
+  mutating func record(_ token: OptionScanner.Token?, followsWord: Bool, scanner: OptionScanner) {
+    if scanner.isPastOptions {
+      if followsWord { optionsAfterFirstWord.append("--") }
+    } else if case .option(let option, let value, let isShort) = token {
+      record(option, value: value, isShort: isShort, followsWord: followsWord, scanner: scanner)
+    } else if case .word = token {
+      optionsBetweenWords = optionsAfterFirstWord
+    }
+  }
+
+  private mutating func record(
     _ option: Option, value: String?, isShort: Bool, followsWord: Bool, scanner: OptionScanner
   ) {
     let name = isShort ? option.names[0] : "--\(option.longName)"
@@ -66,15 +76,5 @@ struct ArgumentLayout: Equatable {
     case .none, .required, .optional:
       break
     }
-  }
-
-  /// Records a word that stands before `--`.
-  mutating func recordWord() {
-    optionsBetweenWords = optionsAfterFirstWord
-  }
-
-  /// Records that `--` stands after the first word.
-  mutating func recordLateEndOfOptions() {
-    optionsAfterFirstWord.append("--")
   }
 }

@@ -55,15 +55,7 @@ struct CommandLineParser {
   private mutating func nextToken() throws(UsageError) -> OptionScanner.Token? {
     guard !scanner.isPastOptions else { return try scanner.next() }
     let token = try scanner.next()
-    let followsWord = !settings.operands.isEmpty
-    if scanner.isPastOptions {
-      if followsWord { settings.layout.recordLateEndOfOptions() }
-    } else if case .option(let option, let value, let isShort) = token {
-      settings.layout.record(
-        option, value: value, isShort: isShort, followsWord: followsWord, scanner: scanner)
-    } else if case .word = token {
-      settings.layout.recordWord()
-    }
+    settings.layout.record(token, followsWord: !settings.operands.isEmpty, scanner: scanner)
     return token
   }
 

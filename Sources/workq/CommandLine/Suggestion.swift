@@ -22,9 +22,6 @@ enum Suggestion {
     "--stop-when-empty": "--drain", "--colsep": "--csv",
   ]
 
-  /// The options of GNU parallel whose equivalent is the output of a worker.
-  private static let jobLogOptions: [String] = ["--joblog", "--results"]
-
   /// There is no option for a time of day, because each different delay needs a queue.
   static let timeOfDayAdvice: String =
     "for a time of day, let cron or at(1) publish the task; see 'Run a task at a time of day' in docs/recipes.md"
@@ -54,49 +51,48 @@ enum Suggestion {
   /// Returns the error for an unknown option, whose `name` includes its dashes.
   static func unknownOption(_ name: String, among options: [Option]) -> UsageError {
     let reason = "unknown option '\(Quoted.escaped(name))'"
-    if let synonym = optionSynonyms[name] {
-      let synonymName = String(synonym.prefix { $0 != " " })
-      if options.contains(where: { $0.names.contains(synonymName) }) {
-        return UsageError(reason, advice: "use \(synonym)")
-      }
+    if let advice = advice(forUnknownOption: name, among: options) {
+      return UsageError(reason, advice: advice)
     }
-    if jobLogOptions.contains(name) { return UsageError(reason, advice: "use 'workq work --json >>FILE'") }
-    if name == "--colsep" {
-      return UsageError(reason, advice: "use 'workq publish --csv', and then 'workq work --fields'")
-    }
-    if ["--ack", "--manual-ack"].contains(name) {
-      return UsageError(
-        reason,
-        advice: "leave it out: 'workq work' acknowledges each task after its work, unless you add --no-ack")
-    }
-    if name == "--expiration", options.contains(where: { $0.longName == "ttl" }) {
-      return UsageError(
-        reason, advice: "use --ttl, which is in seconds; milliseconds need their unit, as in 500ms")
-    }
-    if ["--delivery-mode", "--delivery_mode"].contains(name) {
-      return UsageError(
-        reason, advice: "leave it out: 'workq publish' makes tasks persistent, unless you add --transient")
-    }
-    if name == "--at", options.contains(where: { $0.longName == "once-per" }) {
-      return UsageError(reason, advice: timeOfDayAdvice)
-    }
-    if ["--grep", "--id"].contains(name), options.contains(where: { $0.longName == "list" }) {
-      return UsageError(
-        reason,
-        advice:
-          "use 'workq peek QUEUE.failed \(name) ...'; with retries, 'workq peek QUEUE --all \(name) ...'")
-    }
-    if let advice = adviceOnBinding(for: name, among: options) { return UsageError(reason, advice: advice) }
-    let isPurge: Bool = options.contains { $0.longName == "if-empty" }
-    if isPurge, let advice = adviceOnPurging(for: name) { return UsageError(reason, advice: advice) }
     guard name.hasPrefix("--") else { return UsageError(reason) }
     let word = String(name.dropFirst(2))
     let names = options.flatMap { [$0.longName] + $0.aliases }
     guard let similar = Spelling.nearest(to: word, among: names) else { return UsageError(reason) }
-    let looksLikeFilter: Bool = isPurge && ["failed-queue", "delay"].contains(similar)
+    let looksLikeFilter: Bool = names.contains("if-empty") && ["failed-queue", "delay"].contains(similar)
     return UsageError(
       "\(reason); did you mean '--\(similar)'?",
       advice: looksLikeFilter ? "that option does not choose the tasks to remove" : nil)
+  }
+
+  /// Returns what to write instead of an option that users know from other programs, or from other subcommands.
+  private static func advice(forUnknownOption name: String, among options: [Option]) -> String? {
+    func accepts(_ option: String) -> Bool { options.contains { $0.names.contains(option) } }
+    if let synonym = optionSynonyms[name], accepts(String(synonym.prefix { $0 != " " })) {
+      return "use \(synonym)"
+    }
+    if accepts("--if-empty"), let advice = adviceOnPurging(for: name) { return advice }
+    let isWorkOrDeclare: Bool = accepts("--drain") || accepts("--bind")
+    // These are the options by which amqp-consume binds its queue.
+    if isWorkOrDeclare, ["-e", "--exchange", "--routing-key"].contains(name) { return bindingAdvice }
+    return switch name {
+    // The equivalent of these options of GNU parallel is the output of a worker.
+    case "--joblog", "--results": "use 'workq work --json >>FILE'"
+    case "--colsep": "use 'workq publish --csv', and then 'workq work --fields'"
+    case "--ack", "--manual-ack":
+      "leave it out: 'workq work' acknowledges each task after its work, unless you add --no-ack"
+    case "--expiration" where accepts("--ttl"):
+      "use --ttl, which is in seconds; milliseconds need their unit, as in 500ms"
+    case "--delivery-mode", "--delivery_mode":
+      "leave it out: 'workq publish' makes tasks persistent, unless you add --transient"
+    case "--at" where accepts("--once-per"): timeOfDayAdvice
+    case "--grep" where accepts("--list"), "--id" where accepts("--list"):
+      "use 'workq peek QUEUE.failed \(name) ...'; with retries, 'workq peek QUEUE --all \(name) ...'"
+    // In `publish gunicorn --bind :80`, the option is part of the task.
+    case "--bind" where accepts("--lines"):
+      "if this is part of the task, put -- before the task; \(bindingAdvice)"
+    case "--bind": bindingAdvice
+    default: nil
+    }
   }
 
   /// Returns the right command if an unknown option of `purge` asks for only the tasks in one state.
@@ -111,19 +107,6 @@ enum Suggestion {
         + "and use 'workq purge QUEUE --all --id ID'"
     default: nil
     }
-  }
-
-  /// Returns advice if an unknown option is `--bind`, or one by which amqp-consume binds its queue.
-  private static func adviceOnBinding(for name: String, among options: [Option]) -> String? {
-    let longNames: [String] = options.map(\.longName)
-    if name == "--bind" {
-      // In `publish gunicorn --bind :80`, the option is part of the task.
-      let takesTask: Bool = longNames.contains("lines")
-      return takesTask
-        ? "if this is part of the task, put -- before the task; \(bindingAdvice)" : bindingAdvice
-    }
-    let isWorkOrDeclare: Bool = longNames.contains("drain") || longNames.contains("bind")
-    return isWorkOrDeclare && ["-e", "--exchange", "--routing-key"].contains(name) ? bindingAdvice : nil
   }
 
   /// Returns what to write instead of an option that lacks the option which it needs, or nil if there is no such advice.

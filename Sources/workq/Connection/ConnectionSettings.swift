@@ -6,30 +6,15 @@ internal import WorkQueue
 /// The settings that choose the broker and the queue, which are combined with the environment when they are used.
 struct ConnectionSettings: Equatable {
   /// Where the URLs of the brokers come from.
-  private enum URLSource: Equatable {
-    case urlOption
-    case urlFileOption
-    case variable(String)
-    case builtInDefault
+  private struct URLSource: Equatable {
+    static let urlOption: URLSource = URLSource(name: "--url")
+    static let urlFileOption: URLSource = URLSource(name: "--url-file")
 
-    /// The name of the source in messages.
-    var name: String {
-      switch self {
-      case .urlOption: "--url"
-      case .urlFileOption: "--url-file"
-      case .variable(let name): name
-      case .builtInDefault: "the built-in default"
-      }
-    }
+    /// The name of the option or the variable, for messages.
+    let name: String
 
     /// Whether the user has given the URLs to workq in particular, unlike a variable that other programs read, too.
-    var isSpecificToWorkq: Bool {
-      switch self {
-      case .urlOption, .urlFileOption: true
-      case .variable(let name): name == "WORKQ_URL"
-      case .builtInDefault: false
-      }
-    }
+    var isSpecificToWorkq: Bool { self == .urlOption || self == .urlFileOption || name == "WORKQ_URL" }
   }
 
   /// Holds the result of `resolveBrokers(console:)` for all copies of the settings.
@@ -237,9 +222,9 @@ struct ConnectionSettings: Equatable {
     }
     for name in Self.urlVariables {
       guard let text = Environment[name] else { continue }
-      return (try Self.parseURLs(text, source: .variable(name)), .variable(name))
+      return (try Self.parseURLs(text, source: URLSource(name: name)), URLSource(name: name))
     }
-    return ([.localDefault], .builtInDefault)
+    return ([.localDefault], URLSource(name: "the built-in default"))
   }
 
   /// The environment for commands, without WORKQ_URL and the variable that supplies the URL, which may hold a password.

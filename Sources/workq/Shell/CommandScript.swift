@@ -89,11 +89,12 @@ struct CommandScript {
     } else {
       // A program that cannot be found needs no advice, because `Work` reports that error.
       guard let path = try? ProgramPath.find(program.octets), !Self.isSystemProgram(path),
-        let content = Self.content(of: path), let shebangInterpreter = Self.interpreter(inShebangOf: content)
+        let content = Self.content(of: path)
       else { return nil }
-      interpreter = shebangInterpreter
-      text = content
       options = Self.shebangWords(of: content)
+      guard let name = options.map(Self.basename(of:)).first(where: Self.isInterpreter) else { return nil }
+      interpreter = name
+      text = content
       isInline = false
       trailingWords = Array(arguments)
     }
@@ -154,11 +155,7 @@ struct CommandScript {
     languages[String(interpreter.prefix { !$0.isNumber })]
   }
 
-  /// Finds the interpreter in a first line such as `#!/bin/sh -e` or `#!/usr/bin/env python3`.
-  private static func interpreter(inShebangOf text: [UInt8]) -> String? {
-    shebangWords(of: text).map(basename(of:)).first(where: isInterpreter)
-  }
-
+  /// Returns the words of a first line such as `#!/bin/sh -e` or `#!/usr/bin/env python3`.
   private static func shebangWords(of text: [UInt8]) -> [String] {
     guard text.starts(with: "#!".utf8) else { return [] }
     let line = String(decoding: text.dropFirst(2).prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self)
@@ -175,9 +172,7 @@ struct CommandScript {
     let file = unsafe open(path, O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { return nil }
     defer { close(file) }
-    let size = Int(status.st_size)
-    var bytes = [UInt8](repeating: 0, count: size)
-    let readCount = unsafe read(file, &bytes, size)
-    return readCount == size ? bytes : nil
+    let bytes = Files.read(Int(status.st_size), from: file)
+    return bytes.count == status.st_size ? bytes : nil
   }
 }
