@@ -39,7 +39,10 @@ struct Console {
   var isQuiet: Bool { settings.isQuiet }
   var isVerbose: Bool { settings.isVerbose }
   var isJSON: Bool { settings.isJSON }
-  private let stdoutBuffer: StdoutBuffer
+  /// The number of bytes above which the buffer is flushed.
+  private let bufferCapacity: Int
+  private let errorPolicy: StdoutErrorPolicy
+  private let stdoutBuffer: StdoutBuffer = StdoutBuffer()
 
   /// Creates an unbuffered console that exits the program if stdout fails.
   init(_ settings: OutputSettings = OutputSettings()) {
@@ -48,7 +51,8 @@ struct Console {
 
   private init(_ settings: OutputSettings, bufferCapacity: Int, errorPolicy: StdoutErrorPolicy) {
     self.settings = settings
-    stdoutBuffer = StdoutBuffer(capacity: bufferCapacity, errorPolicy: errorPolicy)
+    self.bufferCapacity = bufferCapacity
+    self.errorPolicy = errorPolicy
   }
 
   static var stdoutIsTerminal: Bool { isatty(STDOUT_FILENO) == 1 }
@@ -64,9 +68,6 @@ struct Console {
   /// Lines of data that are not written to stdout yet.
   private final class StdoutBuffer {
     var bytes: [UInt8] = []
-    /// The number of bytes above which the buffer is flushed.
-    let capacity: Int
-    let errorPolicy: StdoutErrorPolicy
     /// The lines that precede `bytes`.
     var deferredOutput: DeferredOutput?
     var hasFlushed: Bool = false
@@ -74,11 +75,6 @@ struct Console {
     var errorNumber: Int32?
     /// Whether the program must exit if the next flush fails, even during a stop.
     var isFlushRequired: Bool = false
-
-    init(capacity: Int, errorPolicy: StdoutErrorPolicy) {
-      self.capacity = capacity
-      self.errorPolicy = errorPolicy
-    }
   }
 
   /// Returns a console that buffers up to `capacity` bytes of lines until `flush()`, or until it writes anything else.
@@ -98,7 +94,7 @@ struct Console {
 
   /// Returns a console that drops its output if stdout has no reader after a stop signal, so that commands can finish.
   func survivingReaderDuringStop() -> Console {
-    Console(settings, bufferCapacity: stdoutBuffer.capacity, errorPolicy: .exitUnlessStopping)
+    Console(settings, bufferCapacity: bufferCapacity, errorPolicy: .exitUnlessStopping)
   }
 
   /// Makes the program exit if the next line cannot be written, even during a stop.
@@ -115,24 +111,21 @@ struct Console {
     if let errorNumber = stdoutBuffer.deferredOutput?.flush() { handleStdoutError(errorNumber) }
     guard !stdoutBuffer.bytes.isEmpty else { return }
     stdoutBuffer.hasFlushed = true
-    switch stdoutBuffer.errorPolicy {
-    case .exit, .exitUnlessStopping, .exitAtFlush:
+    if errorPolicy != .record {
       writeOrExit(stdoutBuffer.bytes, to: STDOUT_FILENO, startsLine: true)
-    case .record:
-      if stdoutBuffer.errorNumber == nil {
-        stdoutBuffer.errorNumber = ProgressLine.write(stdoutBuffer.bytes, to: STDOUT_FILENO)
-      }
+    } else if stdoutBuffer.errorNumber == nil {
+      stdoutBuffer.errorNumber = ProgressLine.write(stdoutBuffer.bytes, to: STDOUT_FILENO)
     }
     stdoutBuffer.isFlushRequired = false
-    stdoutBuffer.bytes.removeAll(keepingCapacity: stdoutBuffer.capacity > 0)
+    stdoutBuffer.bytes.removeAll(keepingCapacity: bufferCapacity > 0)
   }
 
   /// Writes a line of data to stdout.
   func print(_ line: String) {
     stdoutBuffer.bytes.append(contentsOf: line.utf8)
     stdoutBuffer.bytes.append(UInt8(ascii: "\n"))
-    guard stdoutBuffer.bytes.count > stdoutBuffer.capacity else { return }
-    guard stdoutBuffer.errorPolicy == .exitAtFlush else { return flush() }
+    guard stdoutBuffer.bytes.count > bufferCapacity else { return }
+    guard errorPolicy == .exitAtFlush else { return flush() }
     if stdoutBuffer.deferredOutput == nil { stdoutBuffer.deferredOutput = DeferredOutput() }
     stdoutBuffer.deferredOutput?.append(stdoutBuffer.bytes)
     stdoutBuffer.bytes.removeAll(keepingCapacity: true)
@@ -278,7 +271,7 @@ struct Console {
   }
 
   private func handleStdoutError(_ errorNumber: Int32) {
-    let maySurvive: Bool = stdoutBuffer.errorPolicy == .exitUnlessStopping && !stdoutBuffer.isFlushRequired
+    let maySurvive: Bool = errorPolicy == .exitUnlessStopping && !stdoutBuffer.isFlushRequired
     guard maySurvive, OutputRelay.isStdoutBrokenDuringStop else { Self.exitAfterStdoutError(errorNumber) }
     stdoutBuffer.errorNumber = errorNumber
   }

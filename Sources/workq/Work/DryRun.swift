@@ -7,13 +7,8 @@ struct DryRun {
 
   private static let defaultTaskCount: Int = 10
 
-  private let settings: Settings
-  private let console: Console
-
-  init(settings: Settings) {
-    self.settings = settings
-    console = settings.output.console
-  }
+  let settings: Settings
+  private var console: Console { settings.output.console }
 
   func run() throws {
     let advice = CommandAdvice(settings)

@@ -8,12 +8,7 @@ final class MetricsFile: WorkerObserver {
     /// What follows the metric's name, such as `_bucket` in a histogram.
     var suffix: String = ""
     /// The labels in addition to `queue` and `worker`.
-    var labels: [Label] = []
-    let value: String
-  }
-
-  private struct Label {
-    let name: String
+    var labels: KeyValuePairs<String, String> = [:]
     let value: String
   }
 
@@ -118,8 +113,7 @@ final class MetricsFile: WorkerObserver {
     addSamples("tasks_total", type: .counter, help: "Tasks by outcome.") { queue in
       TaskCounts.Counter.allCases.compactMap { counter in
         guard let outcome = counter.metricOutcome else { return nil }
-        return Sample(
-          labels: [Label(name: "outcome", value: outcome)], value: "\(queue.taskQueue.counts[counter])")
+        return Sample(labels: ["outcome": outcome], value: "\(queue.taskQueue.counts[counter])")
       }
     }
     addValue("attempts_total", type: .counter, help: "Attempts started.") {
@@ -154,9 +148,7 @@ final class MetricsFile: WorkerObserver {
       cumulativeCount += count
       let isLast = index == AttemptCounts.bucketUpperBounds.count
       let upperBound = isLast ? "+Inf" : "\(AttemptCounts.bucketUpperBounds[index] / .seconds(1))"
-      samples.append(
-        Sample(suffix: "_bucket", labels: [Label(name: "le", value: upperBound)], value: "\(cumulativeCount)")
-      )
+      samples.append(Sample(suffix: "_bucket", labels: ["le": upperBound], value: "\(cumulativeCount)"))
     }
     samples.append(Sample(suffix: "_sum", value: "\(attempts.totalDuration / .seconds(1))"))
     samples.append(Sample(suffix: "_count", value: "\(cumulativeCount)"))
@@ -164,9 +156,8 @@ final class MetricsFile: WorkerObserver {
   }
 
   private func line(for sample: Sample, metric: String, queue: String) -> String {
-    let labels =
-      [Label(name: "queue", value: queue), Label(name: "worker", value: workerName)] + sample.labels
-    let labelList = labels.map { "\($0.name)=\"\(Self.escapedLabelValue($0.value))\"" }.joined(separator: ",")
+    let labels = [(key: "queue", value: queue), (key: "worker", value: workerName)] + sample.labels
+    let labelList = labels.map { "\($0.key)=\"\(Self.escapedLabelValue($0.value))\"" }.joined(separator: ",")
     return "workq_\(metric)\(sample.suffix){\(labelList)} \(sample.value)"
   }
 

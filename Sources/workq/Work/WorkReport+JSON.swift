@@ -152,11 +152,11 @@ extension WorkReport {
     case .gracePeriodOver(let runningCount): [.event: "grace_over", .tasks: runningCount]
     case .closing(let timeout): [.event: "closing", .seconds: timeout]
     case .exitingNow(let runningCount): [.event: "killed", .tasks: runningCount]
-    case .stopped(let state): Self.counterFields(event: "stopped", counts: state.counts, uptime: state.uptime)
+    case .stopped(let state): Self.counterFields(of: state, merging: [.event: "stopped"])
     case .state(let state):
       Self.counterFields(
-        event: "state", counts: state.counts, uptime: state.uptime, runningCount: state.runningCount,
-        brokerAddress: state.brokerAddress)
+        of: state,
+        merging: [.event: "state", .tasks: state.runningCount, .broker: state.brokerAddress?.location])
     default: nil
     }
   }
@@ -212,16 +212,13 @@ extension WorkReport {
     return object
   }
 
-  private static func counterFields(
-    event: String, counts: TaskCounts, uptime: Duration, runningCount: Int? = nil,
-    brokerAddress: Address? = nil
-  ) -> JSONObject {
-    var object: JSONObject = [
-      .event: event, .tasks: runningCount, .broker: brokerAddress?.location, .seconds: uptime,
-      .scheduled: counts.scheduledRetryCount,
-    ]
+  /// Adds the worker's uptime and its counts of tasks to the fields of an event.
+  private static func counterFields(of state: WorkerState, merging fields: JSONObject) -> JSONObject {
+    var object = fields
+    object[.seconds] = state.uptime
+    object[.scheduled] = state.counts.scheduledRetryCount
     for counter in TaskCounts.Counter.allCases {
-      if let key = counter.jsonKey { object[key] = counts[counter] }
+      if let key = counter.jsonKey { object[key] = state.counts[counter] }
     }
     return object
   }
