@@ -126,6 +126,7 @@ package struct RecordReader {
 
   /// Appends a chunk to the splitter, or to `utf16Buffer` if the input begins with a byte order mark of UTF-16.
   private mutating func append(_ chunk: [UInt8]) {
+    bytesRead += chunk.count
     if decoding == .undecided {
       decoding = chunk.starts(with: [0xff, 0xfe]) || chunk.starts(with: [0xfe, 0xff]) ? .utf16 : .unchanged
     }

@@ -19,6 +19,17 @@ import WorkQueue
     try expect(firstResult(Data("a\nb\nc\nd\n".utf8), delimiter: "\n"), equals: .record(Array("a".utf8)))
   }
 
+  @Test(arguments: ["", "\n"])
+  func `the reader counts the bytes of all inputs, for the line of progress`(delimiter: String) throws {
+    let file = try TemporaryFile("a\nb\n")
+    defer { withExtendedLifetime(file) {} }
+    let input = Input.file(FilePath(file.path))
+    var reader = RecordReader([input, input], delimiter: Array(delimiter.utf8), sizeLimit: 100)
+    while case .record = reader.next() {}
+    let count = reader.bytesRead
+    #expect(count == 8)
+  }
+
   @Test(arguments: [
     (Data("a\nb\nc".utf8), "", "use --lines)"), (Data("a\nb\nc\n".utf8), "\0", "use --lines)"),
     (Data("a\n\0\nc".utf8), "", "never accepts"), (Data("abcdef".utf8), "\n", "never accepts"),
