@@ -68,10 +68,7 @@ struct QueueScan {
   /// numbers.
   private static let consumerTagOffset: Int = 1000
 
-  let connection: Connection
-  private let queue: String
-  /// Whether the queue had consumers before the scan began.
-  private let hasOtherConsumers: Bool
+  let scannedQueue: ScannedQueue
   /// Whether to wait for tasks that other consumers hold.
   private let waitsForOtherConsumers: Bool
   /// The limit of a prefetch, which only `minPrefetch` exceeds.
@@ -113,15 +110,14 @@ struct QueueScan {
   ) {
     self.usesBasicGet = usesBasicGet
     phase = usesBasicGet ? .betweenGets : .idle
-    self.hasOtherConsumers = hasOtherConsumers
+    scannedQueue = ScannedQueue(name: queue, hasOtherConsumers: hasOtherConsumers, connection: connection)
     channels = ScanChannels(isEnabled: mayAckManyTasks)
     self.maxUsualPrefetch = maxUsualPrefetch
-    self.queue = queue
     self.expectedCount = readyCount
     self.waitsForOtherConsumers = waitsForOtherConsumers
-    self.connection = connection
   }
 
+  var connection: Connection { scannedQueue.connection }
   /// Whether the broker may have delivered tasks, even if none has arrived in full.
   var hasBegun: Bool { consumerNumber > 0 || receivedCount > 0 }
   var isFinished: Bool { phase == .done }
@@ -145,9 +141,7 @@ struct QueueScan {
   /// The start of a timeout, which bytes on the connection postpone because a large body arrives in many frames.
   private var lastProgressTime: Instant { max(lastActivityTime, connection.lastProgressAt) }
   private var rpcTimeout: Duration { connection.options.rpcTimeout }
-  var scannedQueue: ScannedQueue {
-    ScannedQueue(name: queue, hasOtherConsumers: hasOtherConsumers, connection: connection)
-  }
+  private var queue: String { scannedQueue.name }
   private var averageByteCount: Int { max(1, receivedByteCount / max(1, receivedCount)) }
 
   // MARK: Receiving
@@ -439,7 +433,7 @@ struct QueueScan {
   /// The new scan counts the `removedCount` tasks that have left the queue as received.
   func restarted(on newConnection: Connection, removedCount: Int) throws(AMQPError) -> QueueScan {
     var scan = QueueScan(
-      queue: queue, readyCount: expectedCount, hasOtherConsumers: hasOtherConsumers,
+      queue: queue, readyCount: expectedCount, hasOtherConsumers: scannedQueue.hasOtherConsumers,
       waitsForOtherConsumers: waitsForOtherConsumers, maxUsualPrefetch: maxUsualPrefetch, on: newConnection)
     scan.receivedCount = removedCount
     scan.receivedByteCount = removedCount * averageByteCount

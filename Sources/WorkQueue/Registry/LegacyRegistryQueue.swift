@@ -17,7 +17,7 @@ struct LegacyRegistryQueue {
   private static let digitsPerByte: Int = 2
 
   let workQueue: String
-  private let policy: RetryPolicy
+  private var policy: RetryPolicy = RetryPolicy()
   private let failedQueue: String
 
   /// Parses a queue's name, or returns nil if that is not the name of a legacy registry queue.
@@ -32,7 +32,6 @@ struct LegacyRegistryQueue {
     guard let maxDelay = takeHexNumber(digitCount: Self.digitsPerDelay) else { return nil }
     // Any publisher can supply the name in an `x-death` header, and the numbers may have a minus sign.
     guard initialDelay >= 0, initialDelay <= maxDelay else { return nil }
-    var policy = RetryPolicy()
     policy.initialDelay = .milliseconds(initialDelay)
     policy.maxDelay = .milliseconds(maxDelay)
     var failedQueueBytes: [UInt8] = []
@@ -40,7 +39,6 @@ struct LegacyRegistryQueue {
       failedQueueBytes.append(UInt8(truncatingIfNeeded: byte))
     }
     workQueue = String(name[..<separator.lowerBound])
-    self.policy = policy
     failedQueue =
       failedQueueBytes.isEmpty
       ? RelatedQueueNames(of: workQueue).failedQueue : String(decoding: failedQueueBytes, as: UTF8.self)

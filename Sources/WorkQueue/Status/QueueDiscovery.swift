@@ -9,8 +9,6 @@ struct QueueDiscovery {
   let families: [QueueFamily]
   private(set) var responses: [String: QueueResponse] = [:]
 
-  init(families: [QueueFamily]) { self.families = families }
-
   var remainingNames: [String] { families.flatMap(candidates).map(\.name).filter { responses[$0] == nil } }
 
   mutating func record(_ response: QueueResponse, for name: String) { responses[name] = response }

@@ -8,17 +8,11 @@ package struct QueueSnapshot: Equatable, Sendable {
   package let member: QueueFamily.Member
   package let status: Queue.Status?
   /// Why the tasks of an existing queue cannot be counted at present.
-  package let error: AMQPError?
+  package private(set) var error: AMQPError?
   /// Whether the user lacks the permission for a retry, delay or failed queue whose name is only a guess.
   ///
   /// Such a queue need not exist, because RabbitMQ 4.3 refuses the passive declare either way (`ForbiddenQueueTests`).
-  package internal(set) var isRefusedGuess: Bool = false
-
-  package init(member: QueueFamily.Member, status: Queue.Status?, error: AMQPError? = nil) {
-    self.member = member
-    self.status = status
-    self.error = error
-  }
+  package private(set) var isRefusedGuess: Bool = false
 
   package var isMissing: Bool { status == nil && error == nil }
   package var hasConsumers: Bool { (status?.consumerCount ?? 0) > 0 }

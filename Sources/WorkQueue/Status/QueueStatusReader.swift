@@ -97,9 +97,8 @@ package struct QueueStatusReader {
     } catch {
       switch error.kind {
       case .accessRefused where member.role != .work && !isKnown(member):
-        var snapshot = QueueSnapshot(member: member, status: nil, error: reportsAccessErrors ? error : nil)
-        snapshot.isRefusedGuess = true
-        return snapshot
+        return QueueSnapshot(
+          member: member, status: nil, error: reportsAccessErrors ? error : nil, isRefusedGuess: true)
       case .unavailable, .locked, .accessRefused:
         // The error concerns only this queue, and the snapshots of the other queues are still of interest.
         return QueueSnapshot(member: member, status: nil, error: error)

@@ -19,29 +19,9 @@ package struct QueueFamily: Equatable, Sendable {
     package let name: String
     package let role: Role
     /// How long tasks wait in the queue; work queues and failed queues have no delay.
-    package let delay: Duration?
+    package private(set) var delay: Duration?
     /// What tells queues with the same role and delay apart: the week of publishing, or the version that used the name.
-    package let variant: String?
-
-    package init(name: String, role: Role, delay: Duration? = nil, variant: String? = nil) {
-      self.name = name
-      self.role = role
-      self.delay = delay
-      self.variant = variant
-    }
-
-    /// Creates the member for the name of a delay queue; any other name is taken for the name of a failed queue.
-    init(parsingName name: String) {
-      let legacyQueue = DelayQueue(legacyName: name)
-      if let queue = legacyQueue ?? DelayQueue(name: name) {
-        self.init(
-          name: name, role: queue.purpose == .retry ? .retry : .delay,
-          delay: .milliseconds(queue.delayMilliseconds),
-          variant: legacyQueue == nil ? queue.week?.description : legacyVersion)
-      } else {
-        self.init(name: name, role: .failed)
-      }
-    }
+    package private(set) var variant: String?
   }
 
   /// The queue of RabbitMQ's tutorial, which commands use if no queue is named.
@@ -125,6 +105,19 @@ package struct QueueFamily: Equatable, Sendable {
 }
 
 extension QueueFamily.Member: Comparable {
+  /// Creates the member for the name of a delay queue; any other name is taken for the name of a failed queue.
+  init(parsingName name: String) {
+    let legacyQueue = DelayQueue(legacyName: name)
+    if let queue = legacyQueue ?? DelayQueue(name: name) {
+      self.init(
+        name: name, role: queue.purpose == .retry ? .retry : .delay,
+        delay: .milliseconds(queue.delayMilliseconds),
+        variant: legacyQueue == nil ? queue.week?.description : QueueFamily.legacyVersion)
+    } else {
+      self.init(name: name, role: .failed)
+    }
+  }
+
   /// Orders by role, then current names before the names of 1.0, then the shortest delay first, then the latest week.
   package static func < (left: Self, right: Self) -> Bool {
     if left.role != right.role { return left.roleIndex < right.roleIndex }

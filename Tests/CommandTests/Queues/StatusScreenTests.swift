@@ -1,8 +1,8 @@
 import TestSupport
 import Testing
-import WorkQueue
 
 @testable import AMQP
+@testable import WorkQueue
 @testable import workq
 
 /// Returns an estimator that has sampled these ready counts of a queue, two seconds apart.
