@@ -39,10 +39,9 @@ struct ReadingHazards {
     deliveryLimit = max(0, limit)
     guard status.readyCount > 0 else { return }
     let isFull = status.readyCount >= (queue.arguments["x-max-length"]?.integer ?? .max)
-    let refusesCopies = isFull && queue.arguments["x-overflow"]?.text == "reject-publish"
     if limit <= 0 {
       refusalDetail = "its delivery limit of \(limit) drops each task that is read"
-    } else if limit < Self.minLimitWithoutCopies, refusesCopies {
+    } else if limit < Self.minLimitWithoutCopies, isFull, queue.refusesWhenFull {
       refusalDetail = "its delivery limit of \(limit) counts each reading, and it is too full for copies"
     }
   }

@@ -41,7 +41,7 @@ package struct PauseController: ~Copyable {
   }
 
   /// The queues to pause, and the command to run meanwhile.
-  package struct Options {
+  package struct Options: Equatable {
     package var queues: [String] = []
     /// The text that identifies this process to the workers, which also show it in their messages.
     package var pauserID: String = ""
@@ -301,24 +301,15 @@ package struct PauseController: ~Copyable {
     if let vanishedConsumersExitTime {
       return vanishedConsumersExitTime.hasPassed ? .ready(ignoredCount: 0) : .waiting
     }
-    guard let refusal = try probeForFreeConnection(beside: connection) else { return .waiting }
-    return .failed(.workersMayBeUnheard(vanishedCount, refusal))
-  }
-
-  /// Opens and closes a second connection, which shows whether a worker could have opened one for its reply.
-  ///
-  /// The connection may have become free only now, so the workers then get one more reply timeout.
-  ///
-  /// - Returns: The error if the broker has not accepted the connection.
-  private mutating func probeForFreeConnection(beside connection: Connection) throws(AMQPError) -> AMQPError?
-  {
+    // A second connection shows whether a worker could have opened one for its reply.
     do throws(AMQPError) {
       try Connection.open(to: connection.pinnedAddress, options: connection.options).close()
     } catch  where error.kind != .interrupted {
-      return error
+      return .failed(.workersMayBeUnheard(vanishedCount, error))
     }
+    // The connection may have become free only now, so the workers get one more reply timeout.
     vanishedConsumersExitTime = .after(queues[0].workers.replyTimeout(on: connection))
-    return nil
+    return .waiting
   }
 
   /// Returns what the controller is still waiting for, if `Options.timeout` has passed.

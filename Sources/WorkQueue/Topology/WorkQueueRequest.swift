@@ -130,6 +130,9 @@ package struct WorkQueueRequest {
 }
 
 extension Queue {
+  /// The arguments that limit the length of a queue.
+  package static let lengthLimits: [String] = ["x-max-length", "x-max-length-bytes"]
+
   /// This declaration with `reject-publish`, so that a length limit from a policy drops no task.
   ///
   /// For the queue's own length limit, `WorkQueueRequest.newDeclaration(on:)` decides.
@@ -148,7 +151,6 @@ extension Queue {
 
   fileprivate var sortedArguments: [FieldTable.Entry] { arguments.entries.sorted { $0.name < $1.name } }
 
-  fileprivate var hasLengthLimit: Bool {
-    arguments["x-max-length"] != nil || arguments["x-max-length-bytes"] != nil
-  }
+  package var hasLengthLimit: Bool { Self.lengthLimits.contains { arguments[$0] != nil } }
+  package var refusesWhenFull: Bool { arguments["x-overflow"]?.text == "reject-publish" }
 }

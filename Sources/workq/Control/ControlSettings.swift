@@ -1,3 +1,5 @@
+internal import WorkQueue
+
 /// The options of `workq ps`, `cancel` and `pause`.
 struct ControlSettings: Equatable {
   /// The only worker that `ps` shows, given as a host, a process id or "host:pid" (`--worker`).
@@ -6,10 +8,8 @@ struct ControlSettings: Equatable {
   var taskIDPrefixes: [String] = []
   /// How long `cancel` waits for the task's command to end.
   var cancelTimeout: Duration = .seconds(30)
-  /// How long `pause` waits for the running tasks to end, or nil for no limit.
-  var pauseTimeout: Duration?
-  /// Whether `pause` goes on although some consumers do not reply (`--force`).
-  var ignoresUnresponsiveConsumers: Bool = false
+  /// `--timeout` and `--force` of `pause`, to which `Pause.run()` adds the queues and the command.
+  var pause: PauseController.Options = PauseController.Options()
   /// The program and the arguments that run during the pause, which lasts until a signal if this is empty.
   var pauseCommand: [String] = []
 }

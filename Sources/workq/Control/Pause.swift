@@ -17,15 +17,13 @@ struct Pause {
     let command = settings.control.pauseCommand
     if let program = command.first { try Work.checkExecutable(program, console: settings.output.console) }
     let brokers = try settings.connection.resolveBrokers(console: console)
-    var options = PauseController.Options()
+    var options = settings.control.pause
     options.queues = queues
     // The id has a random part, because processes in containers can have the same host name and process id.
     let instanceID = String(UInt32.random(in: Self.instanceIDRange), radix: 16)
     options.pauserID = "\(ConnectionSettings.hostAndPID) \(instanceID)"
     options.command = command.map(\.octets)
     options.environment = Environment.all
-    options.ignoresUnresponsiveConsumers = settings.control.ignoresUnresponsiveConsumers
-    options.timeout = settings.control.pauseTimeout
     let connectionOptions = settings.connection.connectionOptions(for: "pause", to: brokers, console: console)
     DefaultQueueAdvice(settings, for: .pause).report(at: brokers, options: connectionOptions)
     try settings.withBrokerLocationInErrors(brokers) {
@@ -206,9 +204,9 @@ extension Pause {
         .value(
           "timeout", valueName: "duration", common: true, summary: "Maximum time to wait for running tasks",
           details: "After that, the workers resume, and the exit code is 75. The default is no limit.",
-          apply: OptionValue.duration { $0.control.pauseTimeout = $1 }),
+          apply: OptionValue.duration { $0.control.pause.timeout = $1 }),
         .flag("force", short: "f", common: true, summary: "Ignore consumers that do not answer") {
-          $0.control.ignoresUnresponsiveConsumers = true
+          $0.control.pause.ignoresUnresponsiveConsumers = true
         },
       ])
   }

@@ -3,7 +3,6 @@ internal import WorkQueue
 
 /// Warnings about options of `declare` that have another effect than their user expects.
 enum DeclareAdvice {
-  static let lengthLimits: [String] = ["x-max-length", "x-max-length-bytes"]
   /// The delivery limit that is as good as none, because a worker that exits every minute needs two years to reach it.
   fileprivate static let unreachableDeliveryLimit: Int64 = 1_000_000
 
@@ -121,7 +120,7 @@ enum DeclareAdvice {
     guard arguments["x-dead-letter-exchange"] == nil, arguments.queueType != .stream else { return nil }
     // A full queue that rejects a task makes `publish` fail, so that task is not discarded.
     let dropsWhenFull = (arguments["x-overflow"]?.text ?? "drop-head") == "drop-head"
-    let limits = ["x-message-ttl"] + (dropsWhenFull ? lengthLimits : [])
+    let limits = ["x-message-ttl"] + (dropsWhenFull ? Queue.lengthLimits : [])
     let zeroLimit = limits.first { arguments[$0]?.integer == 0 }
     guard let option = zeroLimit.flatMap(QueueSettings.option) else { return nil }
     return
@@ -206,9 +205,6 @@ enum DeclareAdvice {
 }
 
 extension Queue {
-  var refusesWhenFull: Bool { arguments["x-overflow"]?.text == "reject-publish" }
-  fileprivate var hasLengthLimit: Bool { DeclareAdvice.lengthLimits.contains { arguments[$0] != nil } }
-
   /// Whether the delivery limit is out of reach, or is turned off by a negative value.
   fileprivate var hasNoDeliveryLimit: Bool {
     arguments["x-delivery-limit"]?.integer.map { $0 < 0 || $0 >= DeclareAdvice.unreachableDeliveryLimit }
@@ -268,13 +264,11 @@ extension Failure {
   }
 
   /// The advice for the properties that only one type of queue supports, by their names in the broker's refusal.
-  private static var remediesByProperty: [String: String] {
-    [
-      "x-max-priority":
-        "for a quorum queue of RabbitMQ 4, leave it out, and publish with --priority 5 or more; otherwise, use --type classic",
-      "auto-delete": "use --type classic", "non-durable": "use --type classic",
-      "x-delivery-limit": "use --type quorum", "x-delayed-retry-type": "use --type quorum",
-      "x-delayed-retry-min": "use --type quorum", "x-delayed-retry-max": "use --type quorum",
-    ]
-  }
+  private static let remediesByProperty: [String: String] = [
+    "x-max-priority":
+      "for a quorum queue of RabbitMQ 4, leave it out, and publish with --priority 5 or more; otherwise, use --type classic",
+    "auto-delete": "use --type classic", "non-durable": "use --type classic",
+    "x-delivery-limit": "use --type quorum", "x-delayed-retry-type": "use --type quorum",
+    "x-delayed-retry-min": "use --type quorum", "x-delayed-retry-max": "use --type quorum",
+  ]
 }

@@ -83,7 +83,7 @@ struct QueueSettings: Equatable {
     WorkQueueRequest(
       declaration(named: name) ?? Queue(name: name), preferredType: preferredType,
       hasRawArguments: !extraArguments.isEmpty,
-      hasLengthOption: DeclareAdvice.lengthLimits.contains { arguments[$0] != nil })
+      hasLengthOption: Queue.lengthLimits.contains { arguments[$0] != nil })
   }
 }
 

@@ -141,7 +141,7 @@ struct RecreateChecks {
     }
     if let option = firstOption(for: ["x-message-ttl", "x-expires"]) { return option }
     guard !queue.refusesWhenFull else { return nil }
-    return firstOption(for: DeclareAdvice.lengthLimits).map { "\($0) without --overflow reject-publish" }
+    return firstOption(for: Queue.lengthLimits).map { "\($0) without --overflow reject-publish" }
   }
 
   /// Tries the properties and the bindings on a queue without tasks, which the lock reserves for this process.
