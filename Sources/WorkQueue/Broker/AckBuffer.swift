@@ -91,21 +91,15 @@ struct AckBuffer {
       + [Delivery.Settlement(lastTag, as: .nackRequeue, multiple: true)]
   }
 
-  private static func needsTransaction(_ settlements: [Delivery.Settlement], on connection: Connection)
-    -> Bool
-  {
-    let isRabbitMQ: Bool = connection.brokerVersion != nil
-    return isRabbitMQ && settlements.count { $0.disposition == .nackRequeue } >= minTransactionNackCount
-  }
-
   /// Writes all buffered methods to the connection, followed by a barrier if `needsBarrier` is set.
   ///
   /// With `holdsRest`, the unsettled deliveries are kept from timing out; see `HoldSchedule`.
   mutating func flush(to connection: Connection, oldestUnsettledTag: UInt64?, holdsRest: Bool = false) {
     let hasManyRejections: Bool = rejections.count >= Self.minTransactionNackCount
     let settlements: [Delivery.Settlement] = takeAll(oldestUnsettledTag: oldestUnsettledTag)
-    if hasManyRejections, Self.needsTransaction(settlements, on: connection) {
-      connection.enterTransactionMode()
+    if hasManyRejections, connection.brokerVersion != nil {
+      let nackCount: Int = settlements.count { $0.disposition == .nackRequeue }
+      if nackCount >= Self.minTransactionNackCount { connection.enterTransactionMode() }
     }
     connection.settle(settlements, holdsRest: holdsRest)
     // Sending fails only for a method that is larger than a frame, and the barrier's `basic.qos` has only a few bytes.

@@ -28,7 +28,10 @@ struct ScanRequeue {
   func perform(afterAckCount ackCount: Int, mayGetExtraTask: Bool) throws(AMQPError) -> Int {
     let session = connection.session
     if !setAsideTaskCounts.isEmpty { try connection.sendBarrier() }
-    try waitForPendingBarriers()
+    // The channel may take any time for the acks so far, as long as it keeps responding to the barriers among them.
+    while connection.hasPendingBarrier {
+      _ = try connection.nextEvent(gettingFrom: queue.name, within: rpcTimeout)
+    }
     var results = try requeueSetAsideTasks()
     // The queue applies the acks before these requeues. After them, a `basic.get` would take a task out of its order.
     let hasQueueAppliedAcks = results.contains(.complete)
@@ -55,13 +58,6 @@ struct ScanRequeue {
     results.append(lastResult)
     return results.reduce(0) { sum, result in
       if case .missing(let count) = result { sum + count } else { sum }
-    }
-  }
-
-  /// Waits until the channel has processed the acks so far, for as long as it keeps responding to the barriers among them.
-  private func waitForPendingBarriers() throws(AMQPError) {
-    while connection.hasPendingBarrier {
-      _ = try connection.nextEvent(gettingFrom: queue.name, within: rpcTimeout)
     }
   }
 

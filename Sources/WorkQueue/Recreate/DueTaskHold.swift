@@ -27,7 +27,9 @@ package struct DueTaskHold {
     for queue in queues {
       let lock = try ReadingLock.acquire(for: queue.name, on: &connection) { reportWait(queue.name) }
       guard lock != .timedOut else {
-        throw Self.makeError("another command is reading it", queue: queue.name)
+        throw AMQPError(
+          .unavailable, operation: "hold back the tasks of queue '\(queue.name)'",
+          detail: "another command is reading it")
       }
     }
     for queue in queues where Signals.stopSignal == nil {
@@ -70,9 +72,5 @@ package struct DueTaskHold {
         loop.wait(until: min(scan.nextDeadline, .after(Self.signalPollInterval)))
       }
     }
-  }
-
-  private static func makeError(_ detail: String, queue: String) -> AMQPError {
-    AMQPError(.unavailable, operation: "hold back the tasks of queue '\(queue)'", detail: detail)
   }
 }

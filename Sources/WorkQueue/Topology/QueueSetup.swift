@@ -146,9 +146,8 @@ private struct SetupProcedure {
       let declaration = Queue(name: name, type: type)
       return try resolve(declaration, after: perform(.declare(declaration)))
     case .existing(let name):
-      let exists = try checkExistence(of: name)
-      if exists { return ResolvedQueue(name: name, timeToLive: KnownQueues.shortTimeToLive) }
-      throw .failed(Self.missingQueueError(name))
+      guard try checkExistence(of: name) else { throw .failed(Self.missingQueueError(name)) }
+      return ResolvedQueue(name: name, timeToLive: KnownQueues.shortTimeToLive)
     case .owner(let queue):
       return ResolvedQueue(name: try checkIsForeign(queue) ? queue.name : queue.workQueue)
     case .deadLetterTarget(let queue, let type):

@@ -72,14 +72,6 @@ package struct ReconnectingConnection: ~Copyable {
 
   // MARK: Connecting
 
-  /// The index in `addresses` of the broker to try first.
-  private var firstBrokerIndex: Int {
-    switch firstBroker {
-    case .firstListed: 0
-    case .lastReached: addresses.firstIndex { $0.location == brokers.lastReachedLocation } ?? 0
-    }
-  }
-
   /// Starts to connect if there is no connection and the next attempt is due.
   mutating func connectIfDue() throws(AMQPError) {
     if nextAttemptAt.hasPassed { try connect() }
@@ -93,7 +85,10 @@ package struct ReconnectingConnection: ~Copyable {
     let currentAddresses = brokers.refresh()
     if currentAddresses != addresses {
       addresses = currentAddresses
-      brokerCursor = firstBrokerIndex
+      brokerCursor = 0
+      if firstBroker == .lastReached {
+        brokerCursor = addresses.firstIndex { $0.location == brokers.lastReachedLocation } ?? 0
+      }
       roundStartCursor = brokerCursor
     }
     connectErrors = []

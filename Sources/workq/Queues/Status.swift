@@ -49,17 +49,13 @@ struct Status {
       // Workers add queues to the registry while the command is watching.
       if nextRefreshTime.hasPassed {
         nextRefreshTime = .after(Self.registryRefreshInterval)
-        let registry = try? QueueRegistry.read(at: connection.address, options: connection.options)
-        let families = registry.map {
-          settings.families(of: names, registry: $0, includingListedDelays: showsSummary)
-        }
-        if let families, families != selection.families {
-          selection = QueueSelection(families: families, contents: registry, lacksRegistry: false)
-          reader = QueueStatusReader(families: families, reportsAccessErrors: showsSummary)
-        }
-        if let registry {
-          conversions = try UnfinishedConversion.find(
-            in: selection.families, registry: registry, on: &connection)
+        if let registry = try? QueueRegistry.read(at: connection.address, options: connection.options) {
+          let families = settings.families(of: names, registry: registry, includingListedDelays: showsSummary)
+          if families != selection.families {
+            selection = QueueSelection(families: families, contents: registry, lacksRegistry: false)
+            reader = QueueStatusReader(families: families, reportsAccessErrors: showsSummary)
+          }
+          conversions = try UnfinishedConversion.find(in: families, registry: registry, on: &connection)
         }
       }
       let snapshotsByFamily = try reader.readFamilies(on: &connection)

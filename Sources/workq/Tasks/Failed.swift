@@ -168,12 +168,8 @@ struct Failed {
   private func noFailuresText(for families: [QueueFamily], search: FailedTaskSearch, hasSeenRetries: Bool)
     -> String
   {
-    var names = families.count == 1 ? [families[0].workQueue] : search.existingWorkQueues
-    if settings.hasOnlyFailedQueueName, families.count == 1,
-      let failedQueue = settings.queueFamily.failedQueue
-    {
-      names = [failedQueue]
-    }
+    let onlyFailedQueue: String? = settings.hasOnlyFailedQueueName ? settings.queueFamily.failedQueue : nil
+    let names = families.count == 1 ? [onlyFailedQueue ?? families[0].workQueue] : search.existingWorkQueues
     guard !names.isEmpty else { return "no queue was found" }
     return
       "no \(hasSeenRetries ? "failed" : "parked") tasks in \(names.count == 1 ? Quoted.names(names) : "\(names.count) queues")"
