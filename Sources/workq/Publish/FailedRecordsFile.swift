@@ -23,8 +23,10 @@ struct FailedRecordsFile: ~Copyable {
     guard let path = input.failedRecordsPath else { return nil }
     let descriptor = unsafe open(path.cString, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644)
     guard descriptor >= 0 else { throw Self.writeFailure(path: path, errorNumber: errno) }
-    let inputPaths = input.files + ["/dev/stdin"]
-    if inputPaths.contains(where: { Self.isSameRegularFile($0, descriptor: descriptor) }) {
+    let inputs = (input.files + ["/dev/stdin"]).compactMap { Files.status(of: $0) }
+    if let status = Files.status(of: descriptor), status.isRegularFile,
+      inputs.contains(where: status.isSameFile)
+    {
       Glibc.close(descriptor)
       throw Failure(.usage, message: "--failed-to '\(path)' is also an input, and would be overwritten")
     }
@@ -40,9 +42,8 @@ struct FailedRecordsFile: ~Copyable {
   mutating func truncateOnce() {
     guard !hasTruncated else { return }
     hasTruncated = true
-    var oldStatus = stat()
     // A terminal or a pipe has a size of 0, like a file that is empty already.
-    guard unsafe fstat(descriptor, &oldStatus) == 0, oldStatus.st_size > 0 else { return }
+    guard let oldStatus = Files.status(of: descriptor), oldStatus.st_size > 0 else { return }
     let isReplaced = pathNamesDirectly(inode: oldStatus.st_ino) && replaceWithEmptyFile(like: oldStatus)
     if !isReplaced { _ = ftruncate(descriptor, 0) }
   }
@@ -79,13 +80,12 @@ struct FailedRecordsFile: ~Copyable {
   ///
   /// - Throws: A failure if some records could not be written.
   consuming func close() throws(Failure) {
-    var status = stat()
-    let hasStatus = unsafe fstat(descriptor, &status) == 0
-    let isRegularFile = hasStatus && status.st_mode & S_IFMT == S_IFREG
+    let status = Files.status(of: descriptor)
+    let isRegularFile = status?.isRegularFile == true
     if isRegularFile, errorNumber == nil, fsync(descriptor) != 0 { errorNumber = errno }
     Glibc.close(descriptor)
     // A symbolic link is not removed, even if the file that it points to is empty.
-    if isRegularFile, status.st_size == 0, pathNamesDirectly(inode: status.st_ino) {
+    if isRegularFile, let status, status.st_size == 0, pathNamesDirectly(inode: status.st_ino) {
       unsafe unlink(path.cString)
     }
     if isRegularFile { syncDirectory() }
@@ -112,14 +112,5 @@ struct FailedRecordsFile: ~Copyable {
   private static func writeFailure(path: FilePath, errorNumber: Int32) -> Failure {
     let reason = SystemError(code: errorNumber).description
     return Failure(.cannotCreate, message: "cannot write the failed records to '\(path)': \(reason)")
-  }
-
-  private static func isSameRegularFile(_ inputPath: FilePath, descriptor: Int32) -> Bool {
-    var inputStatus = stat()
-    var fileStatus = stat()
-    guard unsafe stat(inputPath.cString, &inputStatus) == 0 else { return false }
-    guard unsafe fstat(descriptor, &fileStatus) == 0 else { return false }
-    let isSameFile = inputStatus.st_dev == fileStatus.st_dev && inputStatus.st_ino == fileStatus.st_ino
-    return isSameFile && inputStatus.st_mode & S_IFMT == S_IFREG
   }
 }

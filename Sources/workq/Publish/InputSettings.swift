@@ -141,12 +141,10 @@ struct InputSettings: Equatable {
     guard path != "-" else { return nil }
     var error: SystemError?
     if unsafe access(path.cString, R_OK) != 0 { error = SystemError(code: errno) }
-    var status = stat()
-    let hasStatus = unsafe stat(path.cString, &status) == 0
-    let fileType = status.st_mode & S_IFMT
-    if hasStatus, fileType == S_IFDIR { error = SystemError(code: EISDIR) }
+    let status = Files.status(of: path)
+    if status?.fileType == S_IFDIR { error = SystemError(code: EISDIR) }
     if let error { throw Failure(.noInput, message: "cannot read '\(path)': \(error.description)") }
-    return fileType == S_IFREG ? Int(status.st_size) : nil
+    return status.flatMap { $0.isRegularFile ? Int($0.st_size) : nil }
   }
 
   /// Decodes the escape sequences `\n`, `\t`, `\r`, `\0`, `\\` and `\xHH`, or returns nil if the text has another one.

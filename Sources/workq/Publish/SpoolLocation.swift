@@ -17,7 +17,8 @@ struct SpoolLocation {
     guard let expanded else { return }
     // With "./", a path that is pasted from a message into a shell does not name the home directory.
     let literal = FilePath(bytes: Array("./".utf8) + path.bytes)
-    literalDirectory = Self.mayExist(literal) && !Self.isSameFile(literal, expanded) ? literal : nil
+    let isSameDirectory = Files.status(of: literal)?.isSameFile(as: Files.status(of: expanded)) == true
+    literalDirectory = Self.mayExist(literal) && !isSameDirectory ? literal : nil
   }
 
   /// The directories whose tasks are replayed, in this order.
@@ -36,13 +37,5 @@ struct SpoolLocation {
   /// Returns true after any error but ENOENT, so that the error is reported when the spool is opened.
   private static func mayExist(_ path: FilePath) -> Bool {
     unsafe access(path.cString, F_OK) == 0 || errno != ENOENT
-  }
-
-  private static func isSameFile(_ first: FilePath, _ second: FilePath) -> Bool {
-    var firstStatus = stat()
-    var secondStatus = stat()
-    guard unsafe stat(first.cString, &firstStatus) == 0 else { return false }
-    guard unsafe stat(second.cString, &secondStatus) == 0 else { return false }
-    return firstStatus.st_dev == secondStatus.st_dev && firstStatus.st_ino == secondStatus.st_ino
   }
 }

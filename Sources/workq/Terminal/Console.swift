@@ -24,7 +24,7 @@ struct Console {
   }
 
   /// What a console does when a write of its lines to stdout fails.
-  private enum StdoutErrorPolicy {
+  enum StdoutErrorPolicy {
     /// The program exits at once.
     case exit
     /// The program exits at once, unless the reader is gone after a stop signal, which is kept in `stdoutErrorNumber`.
@@ -44,12 +44,11 @@ struct Console {
   private let errorPolicy: StdoutErrorPolicy
   private let stdoutBuffer: StdoutBuffer = StdoutBuffer()
 
-  /// Creates an unbuffered console that exits the program if stdout fails.
-  init(_ settings: OutputSettings = OutputSettings()) {
-    self.init(settings, bufferCapacity: 0, errorPolicy: .exit)
-  }
-
-  private init(_ settings: OutputSettings, bufferCapacity: Int, errorPolicy: StdoutErrorPolicy) {
+  /// Creates a console, which by default is unbuffered and exits the program if stdout fails.
+  init(
+    _ settings: OutputSettings = OutputSettings(), bufferCapacity: Int = 0,
+    errorPolicy: StdoutErrorPolicy = .exit
+  ) {
     self.settings = settings
     self.bufferCapacity = bufferCapacity
     self.errorPolicy = errorPolicy
@@ -78,9 +77,7 @@ struct Console {
   }
 
   /// Returns a console that buffers up to `capacity` bytes of lines until `flush()`, or until it writes anything else.
-  func buffered(capacity: Int) -> Console {
-    Console(settings, bufferCapacity: capacity, errorPolicy: .exit)
-  }
+  func buffered(capacity: Int) -> Console { Console(settings, bufferCapacity: capacity) }
 
   /// Returns a console for a reader of queues, which calls `flush()` when it has requeued its tasks.
   ///
@@ -90,7 +87,7 @@ struct Console {
 
   /// Returns a console that drops its lines after stdout has failed, so that the caller can shut down in an orderly
   /// way.
-  func recordingStdoutError() -> Console { Console(settings, bufferCapacity: 0, errorPolicy: .record) }
+  func recordingStdoutError() -> Console { Console(settings, errorPolicy: .record) }
 
   /// Returns a console that drops its output if stdout has no reader after a stop signal, so that commands can finish.
   func survivingReaderDuringStop() -> Console {
@@ -235,8 +232,7 @@ struct Console {
   /// Whether stderr is the journal's socket (`JOURNAL_STREAM` in systemd.exec(5)), which reads a priority before each
   /// line.
   private static let stderrIsJournal: Bool = {
-    var status = stat()
-    guard let stream = Environment["JOURNAL_STREAM"], unsafe fstat(STDERR_FILENO, &status) == 0 else {
+    guard let stream = Environment["JOURNAL_STREAM"], let status = Files.status(of: STDERR_FILENO) else {
       return false
     }
     return stream == "\(status.st_dev):\(status.st_ino)"

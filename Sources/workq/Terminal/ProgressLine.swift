@@ -38,8 +38,7 @@ enum ProgressLine {
 
   /// Whether stdout is not a pipe, and no other process group is in the terminal's foreground.
   private static var mayDraw: Bool {
-    var status = stat()
-    let isPipe = unsafe fstat(STDOUT_FILENO, &status) == 0 && status.st_mode & S_IFMT == S_IFIFO
+    let isPipe = Files.status(of: STDOUT_FILENO)?.fileType == S_IFIFO
     let foregroundGroup = tcgetpgrp(STDERR_FILENO)
     return !isPipe && (foregroundGroup < 0 || foregroundGroup == getpgrp())
   }

@@ -30,11 +30,8 @@ enum StandardStreams {
 
   /// Whether stdin is a pipe or a file to read, instead of a terminal or /dev/null.
   static var stdinIsRedirected: Bool {
-    var input = stat()
-    var null = stat()
-    guard isatty(STDIN_FILENO) == 0, unsafe fstat(STDIN_FILENO, &input) == 0 else { return false }
-    guard unsafe stat("/dev/null", &null) == 0 else { return true }
-    return input.st_rdev != null.st_rdev || input.st_mode & S_IFMT != S_IFCHR
+    guard isatty(STDIN_FILENO) == 0, let input = Files.status(of: STDIN_FILENO) else { return false }
+    return input.st_rdev != Files.status(of: "/dev/null")?.st_rdev || input.fileType != S_IFCHR
   }
 
   /// Whether stdin is a regular file that is not empty, and that no program has begun to read.
@@ -105,14 +102,12 @@ enum StandardStreams {
   }
 
   static func isRegularFile(_ descriptor: Int32) -> Bool {
-    var status = stat()
-    return unsafe fstat(descriptor, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+    Files.status(of: descriptor)?.isRegularFile == true
   }
 
   /// The number of bytes that are still to be read from stdin, or nil if stdin is not a regular file.
   static var remainingStdinSize: Int? {
-    var status = stat()
-    guard unsafe fstat(STDIN_FILENO, &status) == 0, status.st_mode & S_IFMT == S_IFREG else { return nil }
+    guard let status = Files.status(of: STDIN_FILENO), status.isRegularFile else { return nil }
     return max(0, Int(status.st_size) - Int(lseek(STDIN_FILENO, 0, SEEK_CUR)))
   }
 }
