@@ -14,9 +14,6 @@ package final class PendingCall {
     /// There was no connection, or it was lost before the reply arrived.
     case lost(AMQPError, mayRun: Bool)
 
-    /// What a shell adds to the number of a signal to make the status of a command that the signal has killed.
-    private static let signalStatusOffset: Int32 = 128
-
     /// The exit status of the worker's command as a shell would report it, or nil if there is no reply.
     ///
     /// The status is 1 if the task has failed without an exit status.
@@ -25,7 +22,7 @@ package final class PendingCall {
       let headers = reply.properties.headers
       if let status = headers?[TaskHeaders.exitStatus] { return Self.number(status, in: 0...255) }
       if let signal = headers?[TaskHeaders.signal] {
-        return Self.signalStatusOffset + Self.number(signal, in: 1...127)
+        return WaitStatus.shellSignalOffset + Self.number(signal, in: 1...127)
       }
       return headers?[TaskHeaders.reason] == nil ? 0 : 1
     }

@@ -43,8 +43,7 @@ package struct JSONParser {
 
   /// Returns the body of a task without the byte order mark that .NET writes before its JSON.
   static func skippingByteOrderMark(_ body: [UInt8]) -> [UInt8] {
-    let mark = "\u{feff}".utf8
-    return body.starts(with: mark) ? Array(body.dropFirst(mark.count)) : body
+    Array(TextEncoding.droppingByteOrderMark(body[...]))
   }
 
   /// Parses a text that consists of exactly one JSON value.

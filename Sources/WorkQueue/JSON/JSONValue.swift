@@ -163,9 +163,7 @@ extension FieldValue {
   package static func decimalText(_ value: Int32, scale: UInt8) -> String {
     guard scale > 0 else { return "\(value)" }
     let sign = value < 0 ? "-" : ""
-    let magnitude = String(value.magnitude)
-    let leadingZeros = String(repeating: "0", count: max(0, Int(scale) + 1 - magnitude.count))
-    let digits = leadingZeros + magnitude
+    let digits = String(value.magnitude).zeroPadded(to: Int(scale) + 1)
     return "\(sign)\(digits.dropLast(Int(scale))).\(digits.suffix(Int(scale)))"
   }
 }

@@ -52,9 +52,7 @@ enum SpoolFile {
   }
 
   private static func firstLine(version: Int, size: Int) -> [UInt8] {
-    let digits = String(size)
-    let zeros = String(repeating: "0", count: sizeDigitCount - digits.count)
-    return Array("workq spool \(version), bytes: \(zeros)\(digits)\n".utf8)
+    Array("workq spool \(version), bytes: \(String(size).zeroPadded(to: sizeDigitCount))\n".utf8)
   }
 
   /// Decodes the envelopes in a file of `size` bytes.

@@ -20,8 +20,7 @@ enum SpoolName {
   private static let taggedSuffixLength: Int = 22
 
   static func segment(_ number: UInt64) -> String {
-    let digits = String(number)
-    return String(repeating: "0", count: digitCount - digits.count) + digits + segmentSuffix
+    String(number).zeroPadded(to: digitCount) + segmentSuffix
   }
 
   /// Returns the name for the remaining tasks of a segment, which is its own name unless workq 1.0 wrote it.
@@ -65,7 +64,7 @@ enum SpoolName {
   static func number(of name: String) -> UInt64? {
     let digits = name.utf8.prefix(digitCount)
     guard name.utf8.dropFirst(digitCount).starts(with: legacySegmentSuffix.utf8),
-      digits.allSatisfy({ (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) })
+      digits.allSatisfy(\.isASCIIDigit)
     else { return nil }
     return UInt64(Substring(digits))
   }
@@ -109,7 +108,7 @@ extension Spool {
     text.utf8.map { byte in
       switch Unicode.Scalar(byte) {
       case "a"..."z", "A"..."Z", "0"..."9", ".", "-": String(Unicode.Scalar(byte))
-      default: "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16)
+      default: "%" + String(byte, radix: 16).zeroPadded(to: 2)
       }
     }.joined()
   }

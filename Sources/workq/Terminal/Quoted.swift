@@ -1,4 +1,5 @@
 internal import SystemSupport
+internal import WorkQueue
 
 /// Quotes and escapes bodies and other untrusted text for display.
 enum Quoted {
@@ -91,15 +92,10 @@ enum Quoted {
     case UInt32(UInt8(ascii: "\t")): #"\t"#
     case UInt32(UInt8(ascii: "\n")): #"\n"#
     case UInt32(UInt8(ascii: "\r")): #"\r"#
-    case ...0xff: hexadecimalEscape(of: value, letter: "x", width: 2)
-    case ...0xffff: hexadecimalEscape(of: value, letter: "u", width: 4)
-    default: hexadecimalEscape(of: value, letter: "U", width: 8)
+    case ...0xff: #"\x"# + String(value, radix: 16).zeroPadded(to: 2)
+    case ...0xffff: #"\u"# + String(value, radix: 16).zeroPadded(to: 4)
+    default: #"\U"# + String(value, radix: 16).zeroPadded(to: 8)
     }
-  }
-
-  private static func hexadecimalEscape(of value: UInt32, letter: String, width: Int) -> String {
-    let digits = String(value, radix: 16)
-    return "\\" + letter + String(repeating: "0", count: width - digits.count) + digits
   }
 
   private static func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
