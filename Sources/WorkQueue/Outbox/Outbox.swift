@@ -315,11 +315,9 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
       newDelayQueues?.forget(publish.routingKey)
       for target in router.requiredQueues(of: publish) { connector.knownQueues.forget(target) }
       backlog.reinsert(publish)
-    case .invalidMessage, .tooLarge:
-      // The error is about the message alone, so the broker counts as working.
-      connector.recordSuccess()
-      results.append(result)
     default:
+      // Such an error is about the message alone, so the broker counts as working.
+      if error.kind == .invalidMessage || error.kind == .tooLarge { connector.recordSuccess() }
       results.append(result)
     }
   }

@@ -294,15 +294,17 @@ package struct Publisher: ~Copyable {
     // no other broker is left, so that it can find that out.
     let isLastBroker = !outbox.connector.hasUntriedBroker(failoverCount: 0)
     let leavesTimeoutToSource = !source.retriesTransientFailures && error.kind == .timedOut && isLastBroker
-    do throws(AMQPError) {
-      if leavesTimeoutToSource { throw error }
-      try scheduleReconnect(after: error)
-    } catch {
+    let mayReconnect = !leavesTimeoutToSource && Signals.stopSignal == nil
+    let inDoubtCount = outbox.inDoubtCount
+    if mayReconnect { lastError = error }
+    guard mayReconnect, isWorthRetrying(error), let delay = outbox.handleDisconnect(error) else {
       let taskError = error.with(detail: error.detail + suffix)
       for task in outbox.shutDownNow() { source.handleAbandonedTask(task, error: taskError) }
       assert(outbox.inDoubtCount == 0, "no task may stay in flight after the publisher has given up")
       throw error
     }
+    assert(outbox.unconfirmedCount == 0, "no task can be in flight without a connection")
+    report(.disconnected(error, unconfirmedCount: inDoubtCount, retryDelay: delay))
     source.handleDisconnect()
   }
 
@@ -319,18 +321,6 @@ package struct Publisher: ~Copyable {
     case 1: return "; the task may have arrived"
     default: return "; up to \(inDoubtCount) of these may have arrived"
     }
-  }
-
-  /// Drops the connection after an error, and schedules the next attempt.
-  ///
-  /// - Throws: The error, if there is no next attempt.
-  private mutating func scheduleReconnect(after error: AMQPError) throws(AMQPError) {
-    guard Signals.stopSignal == nil else { throw error }
-    let inDoubtCount = outbox.inDoubtCount
-    lastError = error
-    guard isWorthRetrying(error), let delay = outbox.handleDisconnect(error) else { throw error }
-    assert(outbox.unconfirmedCount == 0, "no task can be in flight without a connection")
-    report(.disconnected(error, unconfirmedCount: inDoubtCount, retryDelay: delay))
   }
 
   // MARK: Signals

@@ -17,11 +17,7 @@ package struct Spool: ~Copyable {
   private let lockFile: Disk.OpenFile
 
   /// Creates the directory if it is missing.
-  package init(directory: FilePath) throws(SpoolError) {
-    try self.init(directory: directory, disk: Disk())
-  }
-
-  init(directory: FilePath, disk: Disk) throws(SpoolError) {
+  init(directory: FilePath, disk: Disk = Disk()) throws(SpoolError) {
     self.directory = directory
     self.disk = disk
     guard !directory.bytes.isEmpty else { throw SpoolError(path: directory, detail: "its name is empty") }

@@ -11,18 +11,8 @@ internal import SystemSupport
 /// 4. The limit of `--unless-waiting` also counts the tasks that the first replay leaves in the spool.
 /// 5. A spool that cannot be used is reported, and keeps no task from the broker.
 package struct SpooledPublish: ~Copyable {
-  /// The condition under which nothing is published, as `--unless-waiting` sets it.
-  package struct BacklogLimit {
-    /// The queues whose ready tasks are counted.
-    package let queues: QueueFamily
-    /// The number of ready and spooled tasks from which the publish is skipped.
-    package let count: Int
-
-    package init(queues: QueueFamily, count: Int) {
-      self.queues = queues
-      self.count = count
-    }
-  }
+  /// The limit of `--unless-waiting`: nothing is published if the `queues` have `count` or more ready and spooled tasks.
+  package typealias BacklogLimit = (queues: QueueFamily, count: Int)
 
   /// How a publish has ended.
   package enum PublishResult: Equatable {
@@ -95,7 +85,12 @@ package struct SpooledPublish: ~Copyable {
   ) throws(SpoolingError) {
     var firstError: SpoolingError?
     repeat {
-      if canPublish { publish(&source, using: &publisher) }
+      do throws(AMQPError) {
+        // The publisher returns when the input ends, or the source has tasks for the spool.
+        if canPublish { try publisher.publish(&source) }
+      } catch {
+        brokerError = error
+      }
       if let error = fatalBrokerError {
         try spoolTasks(of: &source, readingUntil: nil)
         source.abort(with: error)
@@ -103,7 +98,10 @@ package struct SpooledPublish: ~Copyable {
       }
       if !canPublish { scheduleReplayAfterOutage(for: &source) }
       let isStopping = environment.isStopRequested() || source.hasOutputFailed
-      let deadline = readingDeadline(isStopping: isStopping, nextReplay: source.replaySchedule.nextReplay)
+      // Without a deadline, no further input is read, and only the tasks that were held back are spooled.
+      var deadline: Instant? = canPublish ? nil : source.replaySchedule.nextReplay
+      // The records that have been read already would be lost with the process, so they are spooled, too.
+      if isStopping { deadline = .past }
       do throws(SpoolingError) {
         try spoolTasks(of: &source, readingUntil: deadline)
       } catch {
@@ -115,24 +113,6 @@ package struct SpooledPublish: ~Copyable {
       if !isStopping, !environment.isStopRequested() { replayIfDue(for: &source, using: &publisher) }
     } while !source.hasStoppedReading
     if let firstError { throw firstError }
-  }
-
-  /// Publishes new tasks until the input ends, the source has tasks for the spool, or the broker fails.
-  private mutating func publish(
-    _ source: inout some SpoolableSource & ~Copyable, using publisher: inout some SpoolPublisher & ~Copyable
-  ) {
-    do throws(AMQPError) {
-      try publisher.publish(&source)
-    } catch {
-      brokerError = error
-    }
-  }
-
-  /// Returns until when further input is read for the spool, or nil if only the tasks that were held back are spooled.
-  private func readingDeadline(isStopping: Bool, nextReplay: Instant) -> Instant? {
-    // The records that have been read already would be lost with the process, so they are spooled, too.
-    if isStopping { return .past }
-    return canPublish ? nil : nextReplay
   }
 
   /// Stores the tasks that the source has held back in the spool, and notifies the source whether that has succeeded.

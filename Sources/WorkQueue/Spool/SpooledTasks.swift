@@ -14,19 +14,13 @@ struct SpooledTasks: TaskSource {
   /// The total size of the bodies at which a group is full.
   private static let maxGroupBytes: Int = 8 << 20
 
-  /// A task that can never be published as it is, with the reason.
-  struct RejectedTask {
-    let envelope: Envelope
-    let error: AMQPError
-  }
-
   /// What must be stored in place of a segment after its group has been published.
   struct SegmentResult {
     let segment: String
     /// The tasks that stay in the spool for a later replay, in their order.
     var remaining: [Envelope] = []
-    /// The tasks that must be set aside, in their order.
-    var rejected: [RejectedTask] = []
+    /// The tasks that must be set aside because they can never be published as they are, in their order.
+    var rejected: [(envelope: Envelope, error: AMQPError)] = []
   }
 
   /// A result after which a task leaves the spool.
@@ -36,16 +30,11 @@ struct SpooledTasks: TaskSource {
     case rejected(AMQPError)
   }
 
-  private struct Segment {
-    let name: String
-    let tasks: [PublishTask]
-  }
-
   /// The segments that are published together.
   private struct Group {
     /// The number of tasks at which the group is full.
     let maxTasks: Int
-    var segments: [Segment] = []
+    var segments: [(name: String, tasks: [PublishTask])] = []
     /// The number of tasks in all segments, which is also the number that the next task gets.
     var taskCount: Int = 0
     var bodyBytes: Int = 0
@@ -97,7 +86,7 @@ struct SpooledTasks: TaskSource {
       group.bodyBytes += envelope.message.body.count
       enqueue(task)
     }
-    group.segments.append(Segment(name: segment, tasks: tasks))
+    group.segments.append((name: segment, tasks: tasks))
   }
 
   private mutating func enqueue(_ task: PublishTask) {
@@ -119,7 +108,7 @@ struct SpooledTasks: TaskSource {
       for task in segment.tasks {
         switch group.results[task.number] {
         case nil: result.remaining.append(task.envelope)
-        case .rejected(let error): result.rejected.append(RejectedTask(envelope: task.envelope, error: error))
+        case .rejected(let error): result.rejected.append((envelope: task.envelope, error: error))
         case .published: break
         }
       }

@@ -13,14 +13,13 @@ package struct AwaitedTasks {
   }
 
   private struct Entry {
-    enum State {
+    enum State: Equatable {
       /// No task has been published with this number.
       case unknown
       case pending
       case done
-      case parked
-      case dropped
-      case lost
+      /// The status is one of `parked`, `dropped` and `lost`.
+      case failed(Completion.Status)
     }
 
     var state: State = .unknown
@@ -40,28 +39,21 @@ package struct AwaitedTasks {
         state = .done
       case .parked:
         parkedCopyCount = Int8(clamping: Int(parkedCopyCount) + 1)
-        if state == .pending, parkedCopyCount > 0 { state = .parked }
+        if state == .pending, parkedCopyCount > 0 { state = .failed(.parked) }
       case .retried:
         parkedCopyCount = Int8(clamping: Int(parkedCopyCount) - 1)
-        if state == .parked, parkedCopyCount <= 0 { state = .pending }
+        if state == .failed(.parked), parkedCopyCount <= 0 { state = .pending }
       case .dropped:
         // A task that was parked before must have been retried, although that completion may not have arrived yet.
-        state = .dropped
+        state = .failed(.dropped)
       case .lost:
-        if state == .pending { state = .lost }
+        if state == .pending { state = .failed(.lost) }
       case .forwarded, .batched:
         break
       }
     }
 
-    var failureStatus: Completion.Status? {
-      switch state {
-      case .parked: .parked
-      case .dropped: .dropped
-      case .lost: .lost
-      case .unknown, .pending, .done: nil
-      }
-    }
+    var failureStatus: Completion.Status? { if case .failed(let status) = state { status } else { nil } }
   }
 
   /// The number of different reasons that are kept, so that their indices fit into a byte.
@@ -148,7 +140,7 @@ package struct AwaitedTasks {
     case .unknown: assertionFailure("only published tasks are counted")
     case .pending: pendingCount += delta
     case .done: doneCount += delta
-    case .parked, .dropped, .lost: failedCount += delta
+    case .failed: failedCount += delta
     }
     assert(min(pendingCount, doneCount, failedCount) >= 0, "a count of tasks is negative")
   }

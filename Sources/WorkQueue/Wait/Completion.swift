@@ -35,16 +35,9 @@ package struct Completion: Equatable, Sendable {
   package let taskNumber: Int
   package let status: Status
   /// Why the task was parked or dropped, or the queue that has its output; otherwise empty.
-  package let reason: String
+  package private(set) var reason: String = ""
   /// The `BodyExcerpt` of a task that was parked or dropped, if its worker has sent one.
-  package let bodyExcerpt: [UInt8]?
-
-  package init(taskNumber: Int, status: Status, reason: String = "", bodyExcerpt: [UInt8]? = nil) {
-    self.taskNumber = taskNumber
-    self.status = status
-    self.reason = reason
-    self.bodyExcerpt = bodyExcerpt
-  }
+  package private(set) var bodyExcerpt: [UInt8]?
 
   /// Parses the completions in a message, and skips the lines that this version does not understand.
   package static func all(in message: Message) -> [Completion] {

@@ -45,12 +45,6 @@ struct CompletionReader: ~Copyable {
 
   private var consumeOperation: String { "consume from queue '\(queue)'" }
 
-  private var declaration: Queue {
-    Queue(
-      name: queue,
-      type: .classic, arguments: ["x-expires": .int64(Self.queueExpiry.milliseconds)])
-  }
-
   /// Connects if an attempt is due, and handles what the broker has sent, without blocking.
   ///
   /// - Throws: A permanent error, or the last error before the queue was consumed if the time for retries is over.
@@ -104,7 +98,8 @@ struct CompletionReader: ~Copyable {
     if isDeclared {
       try connection?.consume(queue: queue, consumerTag: "", prefetch: 0, manualAck: true)
     } else {
-      try connection?.send(.declare(declaration))
+      let expiry = FieldValue.int64(Self.queueExpiry.milliseconds)
+      try connection?.send(.declare(Queue(name: queue, type: .classic, arguments: ["x-expires": expiry])))
     }
   }
 

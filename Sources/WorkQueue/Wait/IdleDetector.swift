@@ -94,7 +94,7 @@ struct IdleDetector {
     if doubts != previousDoubts || firstEmptyCount?.queues != count.queues { firstEmptyCount = nil }
     guard isEmpty, isSettled else {
       firstEmptyCount = nil
-      let mustRepeatSearch = isEmpty && count.searchError != nil && !count.isSearch && !hasSilentConsumers
+      let mustRepeatSearch = isEmpty && count.searchError != nil && !count.isSearch && silentSince.isEmpty
       return mustRepeatSearch ? .needsSearch : .keepCounting
     }
     guard let firstEmptyCount else {
@@ -108,8 +108,6 @@ struct IdleDetector {
     guard count.time - firstEmptyCount.time >= Self.idleDuration else { return .keepCounting }
     return count.isSearch ? .idle : .needsSearch
   }
-
-  private var hasSilentConsumers: Bool { !silentSince.isEmpty }
 
   /// Updates `doubts`, and returns false if something is unknown that may become known within a moment.
   private mutating func updateDoubts(from count: Count) -> Bool {

@@ -1,5 +1,5 @@
 package import AMQP
-package import SystemSupport
+internal import SystemSupport
 
 /// Waits until no task of some work queues is waiting, running or scheduled (`workq wait`).
 ///
@@ -78,21 +78,18 @@ package final class QueueWaiter {
   /// The events that were reported, each by a text that equal events share.
   private var reportedKeys: Set<String> = []
 
-  /// Creates a waiter that gives up at `deadline`.
+  /// Creates a waiter that gives up at the deadline of `options`.
   ///
   /// With `awaitsHiddenTasks`, the waiter also waits for readers, and for the retries that a broker hides after an outage.
   /// `resolveFamilies` returns the family of each work queue, given the related queues that the registry lists.
   package init(
-    workQueues: [String], brokers: BrokerList, options: Connection.Options, deadline: Instant,
-    awaitsHiddenTasks: Bool,
+    workQueues: [String], brokers: BrokerList, options: Connection.Options, awaitsHiddenTasks: Bool,
     resolveFamilies: @escaping (_ registry: RegistryContents) -> [QueueFamily],
     report: @escaping (Event) -> Void
   ) {
-    var options = options
-    options.deadline = deadline
     self.workQueues = workQueues
     self.resolveFamilies = resolveFamilies
-    self.deadline = deadline
+    deadline = options.deadline
     self.report = report
     hiddenRetries = awaitsHiddenTasks ? HiddenRetries() : nil
     awaitsReaders = awaitsHiddenTasks
@@ -166,7 +163,9 @@ package final class QueueWaiter {
     let verdict = try evaluateCount(of: counter, at: requestTime)
     workloads = counter.workloads
     report(.counted(workloads))
-    reportBrokerRetries()
+    for workload in workloads where workload.hasBrokerRetries {
+      reportOnce(.brokerRetries(queue: workload.workQueue), key: "retries \(workload.workQueue)")
+    }
     if awaitsReaders { try checkReaders(with: counter, afterCountAt: requestTime, verdict: verdict) }
     if verdict == .idle, detector.isConfirmingIdle {
       return .idle(doubts: detector.doubts, registry: counter.lastRegistry)
@@ -305,12 +304,6 @@ package final class QueueWaiter {
   private func reportOnce(_ event: Event, key: String) {
     let isNew = reportedKeys.insert(key).inserted
     if isNew { report(event) }
-  }
-
-  private func reportBrokerRetries() {
-    for workload in workloads where workload.hasBrokerRetries {
-      reportOnce(.brokerRetries(queue: workload.workQueue), key: "retries \(workload.workQueue)")
-    }
   }
 
   /// Reports what keeps the wait from ending, and the doubts that will remain at its end.

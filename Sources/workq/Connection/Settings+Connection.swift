@@ -13,9 +13,9 @@ extension Settings {
   }
 
   /// Runs `body`, and turns an AMQP or signal error into a `Failure` that names the brokers' addresses.
-  func withBrokerLocationInErrors(_ brokers: BrokerList, body: () throws -> Void) throws {
+  func withBrokerLocationInErrors<Value>(_ brokers: BrokerList, body: () throws -> Value) throws -> Value {
     do {
-      try body()
+      return try body()
     } catch let error as AMQPError {
       throw Failure(error, at: brokers.locations)
     } catch let error as SignalSetupError {

@@ -18,7 +18,15 @@ struct SpoolReport {
   func print(_ event: SpoolEvent) {
     switch event {
     case .keepingTasks(let error):
-      printReasonForKeepingTasks(error)
+      let line = "\(error.fullDescription); keeping the tasks in '\(spool.directory)'"
+      if !error.isTransient || error.mayBeCausedByName {
+        // An error that somebody has to correct must not stay unnoticed, even with `--quiet`.
+        console.alwaysWarn(line)
+      } else if settings.connection.isBrokerSpecified {
+        console.debug(line)
+      } else {
+        console.warning("\(line) (to choose a broker, set --url or WORKQ_URL)")
+      }
     case .storedOnOverlay:
       console.alwaysWarn(
         "the spool '\(spool.directory)' is on an overlay file system, so its tasks are lost if this container "
@@ -41,18 +49,6 @@ struct SpoolReport {
       tally.recordFailure(recordNumber: index + 1, error: .broker(error))
     }
     return "the broker refused \(NumberFormat.taskCount(errors.count)): \(tally.failureSummary)"
-  }
-
-  private func printReasonForKeepingTasks(_ error: AMQPError) {
-    let line = "\(error.fullDescription); keeping the tasks in '\(spool.directory)'"
-    if !error.isTransient || error.mayBeCausedByName {
-      // An error that somebody has to correct must not stay unnoticed, even with `--quiet`.
-      console.alwaysWarn(line)
-    } else if settings.connection.isBrokerSpecified {
-      console.debug(line)
-    } else {
-      console.warning("\(line) (to choose a broker, set --url or WORKQ_URL)")
-    }
   }
 
   /// Tells a person of the tasks in the default spools of other brokers, which may be meant for those brokers.

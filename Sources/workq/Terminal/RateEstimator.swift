@@ -1,18 +1,13 @@
 /// Estimates how fast a count, such as a queue's ready count, has changed over the last seconds.
 struct RateEstimator {
-  private struct Sample {
-    let time: Duration
-    let count: UInt32
-  }
-
   /// The time over which the rate is averaged, so that a single burst does not make the figures jump.
   private static let rateWindow: Duration = .seconds(10)
 
-  private var samples: [Sample] = []
+  private var samples: [(time: Duration, count: UInt32)] = []
 
   /// Adds a sample, whose `time` must be measured from the same origin as the times of the other samples.
   mutating func addSample(_ count: UInt32, at time: Duration) {
-    samples.append(Sample(time: time, count: count))
+    samples.append((time: time, count: count))
     // A rate needs two samples, so two are kept even if they are further apart than `rateWindow`.
     while samples.count > 2, samples[0].time < time - Self.rateWindow { samples.removeFirst() }
   }

@@ -30,14 +30,13 @@ struct Wait {
     options.deadline = deadline
     DefaultQueueAdvice(settings, for: .wait).report(at: brokers, options: options)
     let waiter = QueueWaiter(
-      workQueues: queues, brokers: brokers, options: options, deadline: deadline,
-      awaitsHiddenTasks: !settings.wait.ignoresDoubts,
+      workQueues: queues, brokers: brokers, options: options, awaitsHiddenTasks: !settings.wait.ignoresDoubts,
       resolveFamilies: { [queues] registry in
         let names = settings.queueFamily.registeredNames(in: registry)
         return queues.map { settings.queueFamily.family(of: $0, registeredNames: names[$0] ?? []) }
       }, report: WaitReport(output: output).report)
 
-    switch try runUntilSignal(waiter, at: location) {
+    switch try runUntilSignal(waiter, at: brokers) {
     case .idle(let allDoubts, let registry):
       let doubts = settings.wait.ignoresDoubts ? [] : allDoubts
       if doubts.isEmpty, registry == nil { reportGuessedDelays(of: queues) }
@@ -59,18 +58,15 @@ struct Wait {
   }
 
   /// Runs the waiter while stop signals are caught, so that the progress line can be erased.
-  private func runUntilSignal(_ waiter: QueueWaiter, at location: String) throws -> QueueWaiter.ExitReason {
+  private func runUntilSignal(_ waiter: QueueWaiter, at brokers: BrokerList) throws -> QueueWaiter.ExitReason
+  {
     let signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 1)
     defer {
       ProgressLine.remove()
       // This call keeps `signals` alive until here, because its deinitializer removes the handlers.
       _ = signals.readSignals()
     }
-    do throws(AMQPError) {
-      return try waiter.run()
-    } catch {
-      throw Failure(error, at: location)
-    }
+    return try settings.withBrokerLocationInErrors(brokers, body: waiter.run)
   }
 
   /// Says what is left when the wait has ended early.

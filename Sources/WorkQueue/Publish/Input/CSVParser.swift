@@ -15,10 +15,7 @@ struct CSVRefusal: Error, Equatable {
 ///    lost in silence.
 struct CSVParser {
   /// The two readings of a header that has a `|` and no other separator, between which the first row decides.
-  private struct UndecidedHeader {
-    let asOneName: CSVRow
-    let splitAtPipes: CSVRow
-  }
+  private typealias UndecidedHeader = (asOneName: CSVRow, splitAtPipes: CSVRow)
 
   /// The size of objects after which the rest of a chunk waits, because each row repeats the names, however long they are.
   static let maxBatchSize: Int = 8 << 20

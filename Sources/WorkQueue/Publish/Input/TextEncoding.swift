@@ -1,31 +1,26 @@
 /// Recognises input that is not plain UTF-8 text: byte order marks, UTF-16 from Windows, and binary files.
 package enum TextEncoding {
-  /// The first bytes of a file format that is not UTF-8 text.
-  private struct FileSignature {
-    let bytes: [UInt8]
-    /// The name of the format, and how to get text from it.
-    let reason: String
-  }
-
   private static var newline: UInt8 { UInt8(ascii: "\n") }
 
   private static let utf8ByteOrderMark: [UInt8] = [0xef, 0xbb, 0xbf]
   private static let utf32LittleEndianByteOrderMark: [UInt8] = [0xff, 0xfe, 0, 0]
-  /// The signatures, with UTF-32 first because one of its byte order marks begins like a mark of UTF-16.
-  private static let fileSignatures: [FileSignature] = [
-    FileSignature(bytes: utf32LittleEndianByteOrderMark, reason: reason(forEncoding: "UTF-32")),
-    FileSignature(bytes: [0, 0, 0xfe, 0xff], reason: reason(forEncoding: "UTF-32")),
-    FileSignature(bytes: [0xff, 0xfe], reason: reason(forEncoding: "UTF-16")),
-    FileSignature(bytes: [0xfe, 0xff], reason: reason(forEncoding: "UTF-16")),
-    FileSignature(bytes: [0x1f, 0x8b], reason: "gzip data: unpack it with zcat"),
-    FileSignature(bytes: [0x28, 0xb5, 0x2f, 0xfd], reason: "zstd data: unpack it with zstdcat"),
-    FileSignature(bytes: [0xfd, 0x37, 0x7a, 0x58, 0x5a, 0], reason: "xz data: unpack it with xzcat"),
-    FileSignature(
-      bytes: Array("BZh".utf8) + [0x39, 0x31, 0x41, 0x59], reason: "bzip2 data: unpack it with bzcat"),
-    FileSignature(
-      bytes: Array("PK".utf8) + [3, 4], reason: "a workbook, a document or another zip file: save it as text"),
-    FileSignature(bytes: [0xd0, 0xcf, 0x11, 0xe0], reason: "a workbook or a document: save it as text"),
-    FileSignature(bytes: Array("%PDF-".utf8), reason: "a PDF: convert it with pdftotext"),
+  /// The first bytes of each format that is not UTF-8 text, with its name and how to get text from it.
+  ///
+  /// UTF-32 is first, because one of its byte order marks begins like a mark of UTF-16.
+  private static let fileSignatures: [(bytes: [UInt8], reason: String)] = [
+    (bytes: utf32LittleEndianByteOrderMark, reason: reason(forEncoding: "UTF-32")),
+    (bytes: [0, 0, 0xfe, 0xff], reason: reason(forEncoding: "UTF-32")),
+    (bytes: [0xff, 0xfe], reason: reason(forEncoding: "UTF-16")),
+    (bytes: [0xfe, 0xff], reason: reason(forEncoding: "UTF-16")),
+    (bytes: [0x1f, 0x8b], reason: "gzip data: unpack it with zcat"),
+    (bytes: [0x28, 0xb5, 0x2f, 0xfd], reason: "zstd data: unpack it with zstdcat"),
+    (bytes: [0xfd, 0x37, 0x7a, 0x58, 0x5a, 0], reason: "xz data: unpack it with xzcat"),
+    (bytes: Array("BZh".utf8) + [0x39, 0x31, 0x41, 0x59], reason: "bzip2 data: unpack it with bzcat"),
+    (
+      bytes: Array("PK".utf8) + [3, 4], reason: "a workbook, a document or another zip file: save it as text"
+    ),
+    (bytes: [0xd0, 0xcf, 0x11, 0xe0], reason: "a workbook or a document: save it as text"),
+    (bytes: Array("%PDF-".utf8), reason: "a PDF: convert it with pdftotext"),
   ]
 
   /// Returns the text without a leading byte order mark of UTF-8.
