@@ -14,8 +14,6 @@ package struct AttemptCounts: Equatable, Sendable {
   package private(set) var bucketCounts: [Int] = Array(repeating: 0, count: bucketUpperBounds.count + 1)
   package private(set) var totalDuration: Duration = .zero
 
-  package init() {}
-
   mutating func recordStart(isRedelivered: Bool) {
     startedCount += 1
     if isRedelivered { redeliveredCount += 1 }

@@ -87,11 +87,7 @@ final class ExitMonitor<Source: MonitoredConsumer> {
     guard limits.drains else { return .keepRunning }
     let situation: Drain<Source>.Situation = .init(
       isThrottled: idlePeriod.readySince == nil, retries: retries(), requeueDeadline: requeueDeadline())
-    return switch drain.advance(in: situation) {
-    case .keepRunning: .keepRunning
-    case .finished: .ended(.emptyQueues)
-    case .timedOut(let obstacle): .countTimedOut(obstacle)
-    }
+    return drain.advance(in: situation)
   }
 
   /// Lets the drain begin anew if the worker has become idle or busy, or has received a task since the last turn.

@@ -4,22 +4,16 @@ internal import SystemSupport
 ///
 /// `TaskScheduler.advance()` settles the tasks whose processes have ended here. Simulated work has no commands, but such a
 /// worker still reaps the children that it inherits.
-final class ProcessMonitor {
+struct ProcessMonitor {
   /// How long commands may take to exit after a second signal before they are killed, and again after that.
   private static let exitTimeout: Duration = .seconds(1)
 
-  private let environment: WorkerEnvironment
-  private let tasks: TaskTable
-  private let scheduler: TaskScheduler
-  /// Nil if the work is simulated.
-  private let runner: (any CommandRunner)?
+  let environment: WorkerEnvironment
+  let tasks: TaskTable
+  let scheduler: TaskScheduler
 
-  init(environment: WorkerEnvironment, tasks: TaskTable, scheduler: TaskScheduler) {
-    self.environment = environment
-    self.tasks = tasks
-    self.scheduler = scheduler
-    runner = scheduler.commandRunner
-  }
+  /// Nil if the work is simulated.
+  private var runner: (any CommandRunner)? { scheduler.commandRunner }
 
   /// Whether a process of the command is left, including a resident process without tasks, or output of a process.
   var hasProcesses: Bool { runner?.pool.isEmpty == false }

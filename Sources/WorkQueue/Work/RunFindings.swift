@@ -61,11 +61,6 @@ package struct RunFindings: Equatable, Sendable {
   /// The places in which `declare --recreate` may have put tasks aside, as phrases for the user.
   package var placesOfStrandedTasks: [String] = []
 
-  package init(reason: StopReason, counts: TaskCounts) {
-    self.reason = reason
-    self.counts = counts
-  }
-
   /// Whether the worker has stopped because it got no more tasks.
   package var hasRunOutOfTasks: Bool { ending == .emptyQueues || ending == .idleTimeout }
 }

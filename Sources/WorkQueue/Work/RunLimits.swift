@@ -11,8 +11,6 @@ package struct RunLimits: Equatable, Sendable {
   /// Whether a drain also waits for its own retries, and for those of other runs if it is the last consumer.
   package var waitsForRetries: Bool = false
 
-  package init() {}
-
   /// Whether any limit is set; the exit code of such a bounded run says whether its tasks have succeeded.
   package var isBounded: Bool { maxTaskCount != nil || drains || idleTimeout != nil || maxTime != nil }
 

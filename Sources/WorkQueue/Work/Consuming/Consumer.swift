@@ -278,7 +278,9 @@ final class Consumer: MonitoredConsumer {
         break
       }
       if session.hasFoundQueue { return try subscribe() }
-      if environment.timer.isDueOrSchedule(connectionManager.nextAttemptTime) { try findQueue() }
+      guard environment.timer.isDueOrSchedule(connectionManager.nextAttemptTime) else { break }
+      connectionManager.startSetup()
+      try subscribeIfFound()
     case .active where demand == .nothing && !postponesCancel:
       try subscription.cancel(on: connection)
     case .active:
@@ -460,11 +462,6 @@ final class Consumer: MonitoredConsumer {
   }
 
   // MARK: Finding the queue
-
-  private func findQueue() throws(AMQPError) {
-    connectionManager.startSetup()
-    try subscribeIfFound()
-  }
 
   private func handleSetupResponse(_ response: QueueResponse, to request: QueueRequest) throws(AMQPError)
     -> Event?

@@ -32,11 +32,7 @@ final class Drain<Source: MonitoredConsumer> {
     let requeueDeadline: Instant
   }
 
-  enum Outcome {
-    case keepRunning
-    case finished
-    case timedOut(DrainObstacle)
-  }
+  typealias Verdict = ExitMonitor<Source>.Verdict
 
   /// The state of a count of the work queues, by passive declares on the consumers' connections.
   private enum Count {
@@ -137,7 +133,7 @@ final class Drain<Source: MonitoredConsumer> {
   }
 
   /// Continues the current phase; call this in each pass in which the worker is idle.
-  func advance(in situation: Situation) -> Outcome {
+  func advance(in situation: Situation) -> Verdict {
     switch phase {
     case .awaitingFirstZero, .awaitingFinalZero: advanceCount(in: situation)
     case .waiting(let wait, let deadline): advance(wait, until: deadline, retries: situation.retries)
@@ -179,7 +175,7 @@ final class Drain<Source: MonitoredConsumer> {
   }
 
   /// Judges the responses to the last passive declares, and sends the next ones when they are due.
-  private func advanceCount(in situation: Situation) -> Outcome {
+  private func advanceCount(in situation: Situation) -> Verdict {
     // The count behind a `basic.get` waits for the response, by which a busy queue has caught up.
     guard !consumers.contains(where: \.isStatusPending) else { return .keepRunning }
     if let retryTime = nextAwaitedRetry(in: situation.retries) { beginAnew(countingAt: retryTime) }
@@ -219,7 +215,7 @@ final class Drain<Source: MonitoredConsumer> {
   }
 
   /// Begins what follows a count of zero; after the second step, that is the end unless other runs may have left retries.
-  private func finishStep(in situation: Situation) -> Outcome {
+  private func finishStep(in situation: Situation) -> Verdict {
     guard case .awaitingFinalZero(_, let families) = phase else {
       finishFirstStep(retries: situation.retries)
       return .keepRunning
@@ -229,7 +225,7 @@ final class Drain<Source: MonitoredConsumer> {
       families?.contains { $0.members.contains { $0.role == .retry } } ?? (tasks.unpublishableCount == 0)
     // A retry of this worker decides the exit code, whatever other runs have left.
     let hasOwnRetry: Bool = situation.retries.scheduledCount(after: timer.currentTime()) > 0
-    guard needsCheck, !hasPostponedParking, !hasOwnRetry else { return .finished }
+    guard needsCheck, !hasPostponedParking, !hasOwnRetry else { return .ended(.emptyQueues) }
     enter(.checkingRetries(makeRetryCheck(of: families)))
     return .keepRunning
   }
@@ -281,27 +277,26 @@ final class Drain<Source: MonitoredConsumer> {
     }
   }
 
-  private func advance(_ wait: Wait, until deadline: Instant, retries: RetryCalendar) -> Outcome {
+  private func advance(_ wait: Wait, until deadline: Instant, retries: RetryCalendar) -> Verdict {
     guard neededWait(retries: retries) == wait else {
       beginAnew(countingAt: timer.turnTime)
       return .keepRunning
     }
     guard timer.isDueOrSchedule(deadline) else { return .keepRunning }
-    return if case .oldConnection(let queue, _) = wait { .timedOut(.oldConnection(queue: queue)) } else {
-      .finished
-    }
+    guard case .oldConnection(let queue, _) = wait else { return .ended(.emptyQueues) }
+    return .countTimedOut(.oldConnection(queue: queue))
   }
 
   // MARK: Readers, and the retries of other runs
 
-  private func advanceSearch(in situation: Situation) -> Outcome {
+  private func advanceSearch(in situation: Situation) -> Verdict {
     switch counter.advance() {
     case .pending:
       break
     case .awaitingReader:
       lastSignOfTasks = timer.turnTime
     case .timedOut(let obstacle):
-      return .timedOut(obstacle)
+      return .countTimedOut(obstacle)
     case .refusedConnection:
       return beginSecondStep(families: nil, in: situation)
     case .counted(let snapshots):
@@ -316,7 +311,7 @@ final class Drain<Source: MonitoredConsumer> {
     return .keepRunning
   }
 
-  private func beginSecondStep(families: [QueueFamily]?, in situation: Situation) -> Outcome {
+  private func beginSecondStep(families: [QueueFamily]?, in situation: Situation) -> Verdict {
     // A refused `basic.get` would requeue the unpublishable tasks, which make this run fail anyway.
     let needsGet: Bool = !consumers.allSatisfy(\.isSubscribed) && tasks.unpublishableCount == 0
     enter(.awaitingFinalZero(needsGet ? .unverified : .due(at: timer.turnTime), families: families))
@@ -341,7 +336,7 @@ final class Drain<Source: MonitoredConsumer> {
     }
   }
 
-  private func advance(_ retryCheck: RetryCheck) -> Outcome {
+  private func advance(_ retryCheck: RetryCheck) -> Verdict {
     var check: RetryCheck = retryCheck
     let outcome: RetryCheck.Outcome = check.advance()
     phase = .checkingRetries(check)
@@ -349,8 +344,8 @@ final class Drain<Source: MonitoredConsumer> {
     case .keepRunning: break
     case .beganWaiting: beginWaiting(for: check)
     case .mustBeginAnew: beginAnew(countingAt: timer.turnTime)
-    case .mayExit: return .finished
-    case .timedOut(let obstacle): return .timedOut(obstacle)
+    case .mayExit: return .ended(.emptyQueues)
+    case .timedOut(let obstacle): return .countTimedOut(obstacle)
     }
     return .keepRunning
   }
