@@ -22,13 +22,8 @@ extension TaskCounts.Counter {
   /// The `outcome` label of the Prometheus counter `workq_tasks_total`; nil if the counter has none.
   var metricOutcome: String? {
     switch self {
-    case .done: "done"
-    case .retried: "retried"
-    case .requeued: "requeued"
-    case .parked: "parked"
-    case .dropped: "dropped"
-    case .released: "released"
-    case .orphaned: "stale"
+    // The label has the counter's name in JSON.
+    case .done, .retried, .requeued, .parked, .dropped, .released, .orphaned: jsonKey?.rawValue
     case .postponed, .unpublishable, .publishAbandoned, .uncounted: nil
     }
   }

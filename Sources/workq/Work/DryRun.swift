@@ -18,7 +18,7 @@ struct DryRun {
     guard let command = options.command else { preconditionFailure("--dry-run is refused without a command") }
     let preview = CommandPreview(command: command, policy: options.retryPolicy)
     let wantedCount = options.limits.maxTaskCount ?? Self.defaultTaskCount
-    var steps: [CommandPreview.Step] = []
+    var parkedCount = 0
     var shownCount = 0
     var readyCount = 0
     try settings.withBrowser { browser in
@@ -33,7 +33,7 @@ struct DryRun {
         shownCount += listing.taskCount
         readyCount += waiting.readyCount
         for step in listing.steps { report(step, queue: queue) }
-        steps += listing.steps
+        parkedCount += listing.steps.count { if case .park = $0 { true } else { false } }
       }
       warnIfCommandCannotRun()
     }
@@ -43,7 +43,6 @@ struct DryRun {
       console.warning(
         "showed \(shownCount) of \(NumberFormat.grouped(readyCount)) waiting tasks (for more, use --count)")
     }
-    let parkedCount = steps.count { if case .park = $0 { true } else { false } }
     guard parkedCount > 0 else { return }
     throw Failure(
       .tasksFailed,

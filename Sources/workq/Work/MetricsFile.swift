@@ -18,10 +18,9 @@ final class MetricsFile: WorkerObserver {
 
   /// How often the file is written.
   let progressInterval: Duration = .seconds(15)
-  var fileThread: FileThread? { thread }
 
   /// Makes all system calls for the file, so that a stalled mount delays no task.
-  private let thread: FileThread = FileThread()
+  let thread: FileThread = FileThread()
   private let path: FilePath
   private let workerName: String
   /// Nil until the file is locked.

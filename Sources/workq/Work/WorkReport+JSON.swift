@@ -65,9 +65,8 @@ extension WorkReport {
       taskFields(of: task, merging: [.event: "command_stopped", .signal: signal, .messageID: task.messageID])
     case .outputFileFailed(let path, let reason):
       [.event: "output_failed", .outputFile: path.description, .error: reason]
-    case .outputStalled(let path, isStalled: true): [.event: "output_stalled", .outputFile: path.description]
-    case .outputStalled(let path, isStalled: false):
-      [.event: "output_resumed", .outputFile: path.description]
+    case .outputStalled(let path, let isStalled):
+      [.event: isStalled ? "output_stalled" : "output_resumed", .outputFile: path.description]
     case .outputAbandoned(let path):
       [
         .event: "output_failed", .outputFile: path.description,

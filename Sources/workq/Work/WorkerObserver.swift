@@ -4,11 +4,5 @@ internal import WorkQueue
 protocol WorkerObserver {
   /// The longest acceptable time between `progress` events; they come more often if another observer needs that.
   var progressInterval: Duration { get }
-  /// The thread in which the observer writes a file, if it has one.
-  var fileThread: FileThread? { get }
   func handle(_ event: WorkerEvent)
-}
-
-extension WorkerObserver {
-  var fileThread: FileThread? { nil }
 }
