@@ -67,10 +67,7 @@ struct ProcessTable {
 
   /// Reads a file of a process; the result is empty if the process has ended meanwhile, or belongs to another user.
   private static func readFile(_ path: String, maxSize: Int) -> [UInt8] {
-    let file = unsafe open(path, O_RDONLY | O_CLOEXEC)
-    guard file >= 0 else { return [] }
-    defer { close(file) }
-    return Files.read(maxSize, from: file)
+    Files.readBeginning(of: FilePath(path).cString, maxCount: maxSize) ?? []
   }
 
   /// Returns the processes of some groups.

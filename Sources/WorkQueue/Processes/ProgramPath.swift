@@ -71,7 +71,9 @@ package enum ProgramPath {
     guard let firstWord = words.first else { return nil }
     // A directory such as "year=2024" or "my scripts" shows that the name is a mistyped path.
     let firstComponent: [UInt8] = Array(name.prefix { $0 != slash })
-    if firstComponent.contains(where: "= ".utf8.contains), fileType(at: firstComponent) == S_IFDIR {
+    if firstComponent.contains(where: "= ".utf8.contains),
+      Files.fileType(at: FilePath(bytes: firstComponent)) == S_IFDIR
+    {
       return nil
     }
     let isBuiltin: Bool = shellBuiltins.contains { $0.utf8.elementsEqual(firstWord) }
@@ -85,13 +87,8 @@ package enum ProgramPath {
     return "leave out the quotes around the program and its arguments; with them, \(needsShell)"
   }
 
-  private static func isRegularFile(_ path: [UInt8]) -> Bool { fileType(at: path) == S_IFREG }
-
-  /// Returns the bits `S_IFMT` of a file's mode; nil if stat(2) fails.
-  private static func fileType(at path: [UInt8]) -> mode_t? {
-    var status = stat()
-    guard unsafe stat(path.map(CChar.init(bitPattern:)) + [0], &status) == 0 else { return nil }
-    return status.st_mode & S_IFMT
+  private static func isRegularFile(_ path: [UInt8]) -> Bool {
+    Files.fileType(at: FilePath(bytes: path)) == S_IFREG
   }
 
   /// Returns advice about a script that exec(2) accepts, but for which env(1) looks for an interpreter with CR in its name.
@@ -142,10 +139,7 @@ package enum ProgramPath {
 
   /// Returns the first bytes of a file; nothing if the file cannot be read.
   private static func readBeginning(of path: [CChar]) -> [UInt8] {
-    let file = unsafe open(path, O_RDONLY | O_CLOEXEC)
-    guard file >= 0 else { return [] }
-    defer { close(file) }
-    return Files.read(maxShebangLength, from: file)
+    Files.readBeginning(of: path, maxCount: maxShebangLength) ?? []
   }
 
   /// Returns the words of a script's `#!` line; nil for any other file.

@@ -31,7 +31,8 @@ enum OptionalValueAdvice {
     guard let word = settings.layout.wordsAfterOmittedValues["spool"], settings.publish.spool.directory == nil
     else { return }
     let isNamedLikeSpool = word.contains("/") && word.contains("spool")
-    guard isNamedLikeSpool || isDirectory(word) else { return }
+    var isDirectory: Bool { Files.fileType(at: FilePath(bytes: word.octets)) == S_IFDIR }
+    guard isNamedLikeSpool || isDirectory else { return }
     let shellWord = Quoted.escaped(Quoted.shellWord(word))
     let message =
       "\(shellWord) after --spool is part of the task (to name the spool's directory, write "
@@ -57,11 +58,5 @@ enum OptionalValueAdvice {
   private static func isCertainlySpool(_ word: String) -> Bool {
     Set(word.split(separator: "/").suffix(2)) == ["spool", "workq"]
       || Spool.segmentCount(in: FilePath(bytes: word.octets)) != nil
-  }
-
-  private static func isDirectory(_ word: String) -> Bool {
-    var status = stat()
-    return unsafe stat(FilePath(bytes: word.octets).cString, &status) == 0
-      && status.st_mode & S_IFMT == S_IFDIR
   }
 }

@@ -169,10 +169,7 @@ struct CommandScript {
     var status = stat()
     guard unsafe stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFREG, status.st_size <= maxFileSize
     else { return nil }
-    let file = unsafe open(path, O_RDONLY | O_CLOEXEC)
-    guard file >= 0 else { return nil }
-    defer { close(file) }
-    let bytes = Files.read(Int(status.st_size), from: file)
-    return bytes.count == status.st_size ? bytes : nil
+    let bytes = Files.readBeginning(of: path, maxCount: Int(status.st_size))
+    return bytes?.count == status.st_size ? bytes : nil
   }
 }
