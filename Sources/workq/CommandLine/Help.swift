@@ -25,8 +25,7 @@ enum Help {
     Start workers in several terminals, and they share the tasks. For a broker on
     another machine, set WORKQ_URL=amqp://user:password@host.
 
-    For the whole tutorial, with real commands, run: man workq-tutorial
-    It is also the first chapter of docs/manual.md in the source of workq.
+    For real commands, read README.md, which is installed in share/doc/workq.
     """
   private static let exitCodes: String = """
     Exit codes:

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import WorkQueue
 
 extension Work {
@@ -97,11 +96,8 @@ extension Work {
         ) { $0.work.isDryRun = true },
         .flag(
           "stdin", summary: "With --argument, --replace or --fields: pass the task on stdin, too",
-          details: """
-            It also says that the command is right, so workq no longer refuses a placeholder such as `{}` or a \
-            script that uses `$1`, and parks no task that the script seems to miss; see MISTAKES THAT THE WORKER \
-            CATCHES in workq-work(1).
-            """
+          details:
+            "It also says that the command is right; see MISTAKES THAT THE WORKER CATCHES in workq-work(1)."
         ) { $0.work.command.alsoPassesBodyOnStdin = true },
         .flag(
           "shell", common: true, summary: "Run each task as a command, with `sh -c`",

@@ -176,9 +176,8 @@ extension Work {
         .flag(
           "wait-for-retries", common: true, summary: "With --drain: also run the retries",
           details: """
-            The worker waits for its own retries, and if no other worker is left, for those of earlier runs. If one \
-            of its own does not come back, and it has counted no other worker, it waits seven minutes, and exits with \
-            75. Otherwise it exits 10 s after the retry was due, or 200 s after an outage of the broker.
+            If a retry does not come back, a worker that is alone waits seven minutes, and exits with 75. Beside \
+            other workers, it exits 10 s after the retry was due, or 200 s after an outage of the broker.
             """,
           needs: ["drain"]
         ) { $0.work.worker.limits.waitsForRetries = true },

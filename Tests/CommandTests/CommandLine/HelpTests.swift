@@ -24,7 +24,7 @@ import Testing
       Issue.record("'help tutorial' prints no text")
       return
     }
-    #expect(tutorial.contains("man workq-tutorial"))
+    #expect(tutorial.contains("README.md"))
     for example in tutorial.split(separator: "\n") where example.hasPrefix("$ workq ") {
       let words = example.split(separator: "  ")[0].split(separator: " ").dropFirst(2)
       _ = try CommandLines.settings(words.map { String($0) })
