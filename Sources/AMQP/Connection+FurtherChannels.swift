@@ -1,5 +1,4 @@
 internal import CRabbitMQ
-internal import SystemSupport
 
 /// Spreads the unacked deliveries of a connection over several channels.
 ///

@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 
 /// Returns the unacked tasks of a finished `QueueScan` to their original positions.
 struct ScanRequeue {

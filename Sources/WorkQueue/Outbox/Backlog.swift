@@ -1,5 +1,3 @@
-internal import SystemSupport
-
 /// The messages of an outbox that have no result yet, each of which is either unsent or in flight.
 struct Backlog<Item: PendingPublish> {
   /// The states of destinations by their keys.

@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 
 /// The write path of an outbox, which decides for each unsent message whether it may be published now.
 extension Outbox {

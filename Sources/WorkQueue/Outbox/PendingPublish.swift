@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// A message in an outbox, from when it is added until it has a result.

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import Glibc
 
 /// A task that a `TaskSource` has supplied for publishing.

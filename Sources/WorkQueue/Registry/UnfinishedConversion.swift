@@ -1,5 +1,4 @@
 package import AMQP
-internal import SystemSupport
 
 /// A `declare --recreate` that may have tasks in `QUEUE.converting`, where no count of the queue's family includes them.
 ///

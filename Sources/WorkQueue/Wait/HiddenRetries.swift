@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Decides from the counts around an outage whether RabbitMQ may hold due retries that no count includes.

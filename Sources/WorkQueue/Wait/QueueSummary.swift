@@ -1,5 +1,3 @@
-internal import AMQP
-
 /// The tasks of one work queue in all places, as `status --summary` shows them; a count is nil if it is unknown.
 package struct QueueSummary: Equatable {
   /// The snapshot of the work queue.

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Decides when a worker stops by itself: after `--max-time`, after `--idle-timeout`, or when its `Drain` has ended.

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Collects the worker's state from its parts, for the status line, the metrics file, SIGUSR1 and the last message.

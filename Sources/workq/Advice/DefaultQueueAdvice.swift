@@ -1,6 +1,5 @@
 internal import AMQP
 internal import Glibc
-internal import SystemSupport
 internal import WorkQueue
 
 /// Names the queues that have the work, when a subcommand falls back to the default queue because none is named.

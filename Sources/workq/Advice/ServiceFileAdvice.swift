@@ -1,5 +1,3 @@
-internal import SystemSupport
-
 /// Finds comments and shell syntax in the variables of a service's file, for which systemd has no such syntax.
 ///
 /// The worker's environment has the variables with their quotes, which show whether a word is meant. A variable counts

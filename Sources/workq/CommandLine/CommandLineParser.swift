@@ -1,5 +1,3 @@
-internal import AMQP
-
 /// Applies the arguments to the settings one by one, and then checks the rules that involve several arguments.
 struct CommandLineParser {
   private let arguments: [String]

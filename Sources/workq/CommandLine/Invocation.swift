@@ -1,5 +1,3 @@
-internal import SystemSupport
-
 /// A parsed command line.
 enum Invocation {
   /// The program only prints this text, such as the help or the version.

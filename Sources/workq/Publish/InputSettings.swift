@@ -1,4 +1,3 @@
-internal import AMQP
 internal import Glibc
 internal import SystemSupport
 internal import WorkQueue

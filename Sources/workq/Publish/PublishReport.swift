@@ -1,4 +1,3 @@
-internal import AMQP
 internal import WorkQueue
 
 /// Prints the result of each task on stdout, if an option asks for that or a single task is published at a terminal.

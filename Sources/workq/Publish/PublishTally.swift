@@ -1,4 +1,3 @@
-internal import AMQP
 internal import WorkQueue
 
 /// Counts the results of a command's tasks, and groups the failed records by reason.

@@ -1,5 +1,3 @@
-internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// Reads the registry, so that a shell can complete the names of queues.

@@ -1,5 +1,4 @@
 internal import AMQP
-internal import WorkQueue
 
 /// A property in which an existing queue differs from its declaration, in the terms of the options of `declare`.
 struct QueueDifference: Equatable {

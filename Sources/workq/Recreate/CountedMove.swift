@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// One move of a `QueueConversion`, which stops if the target loses tasks, as it does under a policy that AMQP cannot show.

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import WorkQueue
 
 extension TaskFilter {

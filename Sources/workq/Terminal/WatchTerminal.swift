@@ -1,6 +1,5 @@
 internal import AMQP
 internal import Glibc
-internal import WorkQueue
 
 /// The output of `--watch`, which is the alternate screen at a terminal, and a sequence of lines anywhere else.
 final class WatchTerminal {

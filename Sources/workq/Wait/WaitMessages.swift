@@ -1,4 +1,3 @@
-internal import AMQP
 internal import WorkQueue
 
 // The messages that `publish --wait` and `workq wait` share.

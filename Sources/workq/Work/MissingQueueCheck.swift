@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// Decides whether a drain has a misspelt queue, after it has found none of its queues.

@@ -1,5 +1,4 @@
 internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// Creates the queue of `--then` although no task has succeeded, because a drain of a missing queue fails.

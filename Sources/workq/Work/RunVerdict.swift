@@ -1,5 +1,3 @@
-internal import AMQP
-internal import SystemSupport
 internal import WorkQueue
 
 /// Turns the findings of a worker into its exit code and its last lines; it does no I/O.

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import WorkQueue
 
 /// Formats the lines about the start and the result of a task, such as "[17] resize cat.jpg: done in 0.8 s".

@@ -1,5 +1,3 @@
-internal import WorkQueue
-
 /// Refuses a worker, and its dry run, if it would use tasks up without doing them.
 enum WorkerRefusal {
   /// The queues of RabbitMQ's tutorials, on which simulated work needs no option.

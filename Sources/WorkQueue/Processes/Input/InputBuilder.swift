@@ -1,5 +1,3 @@
-internal import AMQP
-
 /// Builds the arguments and the stdin that a process gets for its tasks, for `Command` and for `CommandPreview`.
 struct InputBuilder {
   struct Input {

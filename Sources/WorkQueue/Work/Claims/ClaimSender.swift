@@ -1,4 +1,3 @@
-internal import AMQP
 internal import Glibc
 
 /// Publishes the notices of `Claimant` and `DeliveryKeeper` over the connection of the control replies.

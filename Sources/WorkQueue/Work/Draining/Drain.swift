@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Finds out whether an idle worker with `--drain` has run out of tasks.

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Decides whether a drain whose work queues are empty answers for the retries of other runs, and waits for these.

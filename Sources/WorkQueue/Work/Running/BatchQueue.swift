@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Groups tasks into batches, in the order in which they will run.

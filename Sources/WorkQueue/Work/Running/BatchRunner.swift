@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Starts the command once for several tasks (`--batch`).

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// The processes of a command runner, and what all modes do alike: time limits, result lines and background processes.

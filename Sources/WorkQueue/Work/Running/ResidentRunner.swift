@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Runs resident commands: each process is started once, reads task after task from stdin, and writes a result line for

@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// Simulates work as RabbitMQ's tutorial does: a task takes time for each dot in its body, and needs no process.

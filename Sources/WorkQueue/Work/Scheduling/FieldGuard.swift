@@ -1,5 +1,3 @@
-internal import AMQP
-
 /// Stops the worker before a task that has a field whose placeholder would reach the command as it is.
 ///
 /// A command such as `rm -f {file}` succeeds without `--fields`, and would use up every task. The first task usually shows

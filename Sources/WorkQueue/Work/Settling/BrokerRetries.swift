@@ -1,4 +1,3 @@
-internal import AMQP
 internal import SystemSupport
 
 /// The tasks that a worker has rejected for a retry by the broker (`--retry-by broker`), and that have not come back to it.

@@ -1,5 +1,3 @@
-internal import AMQP
-
 extension HeldTask {
   /// Returns what `publish --wait` must learn about a task that is counted under `counter`, and its completion queue.
   ///
