@@ -35,11 +35,10 @@ struct SecretFile {
   /// - Throws: A `noInput` failure, whose message never quotes the file's contents.
   mutating func readFirstLine(console: Console) throws(Failure) -> String {
     if let cachedLine { return cachedLine }
-    var status = stat()
-    let isFile = unsafe stat(path.cString, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+    let status: stat? = Files.status(of: path)
     let forbiddenBits =
-      status.st_uid == Self.rootUserID ? Self.forbiddenModeBitsForRoot : Self.forbiddenModeBits
-    if isFile, (status.st_mode & forbiddenBits) != 0 {
+      status?.st_uid == Self.rootUserID ? Self.forbiddenModeBitsForRoot : Self.forbiddenModeBits
+    if let status, status.isRegularFile, (status.st_mode & forbiddenBits) != 0 {
       guard !canChangePermissions(owner: status.st_uid) else {
         let word = Quoted.shellWord(path.description.hasPrefix("-") ? "./\(path)" : path.description)
         throw Failure(
@@ -66,7 +65,7 @@ struct SecretFile {
     guard let text = String(validating: line, as: UTF8.self), !line.contains(0) else {
       throw Failure(.noInput, message: "the first line of '\(path)' is not UTF-8 text")
     }
-    if !isFile { cachedLine = text }
+    if status?.isRegularFile != true { cachedLine = text }
     return text
   }
 

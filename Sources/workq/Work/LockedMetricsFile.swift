@@ -30,12 +30,11 @@ struct LockedMetricsFile: Sendable {
   ///
   /// rename(2) would replace a symbolic link or a device itself. So a link is resolved, and a device is refused.
   private static func createAndResolve(_ path: FilePath) throws(Failure) -> FilePath {
-    var status = stat()
-    let hasStatus = unsafe stat(path.cString, &status) == 0
-    if hasStatus, status.st_mode & S_IFMT != S_IFREG {
+    let status: stat? = Files.status(of: path)
+    if let status, !status.isRegularFile {
       throw writeFailure(path: path, reason: "it is not a regular file")
     }
-    let isNew = unsafe access(path.cString, F_OK) != 0
+    let isNew = status == nil
     let descriptor = unsafe open(path.cString, O_CREAT | O_WRONLY | O_CLOEXEC, fileMode)
     guard descriptor >= 0 else { throw writeFailure(path: path, errorNumber: errno) }
     // The node exporter runs as another user, and must be able to read the file whatever the umask is.
@@ -66,8 +65,7 @@ struct LockedMetricsFile: Sendable {
   ///
   /// Errors are ignored, because this user may not be allowed to set the group.
   private func copyPermissions(to descriptor: Int32) {
-    var status = stat()
-    guard unsafe stat(path.cString, &status) == 0 else { return }
+    guard let status = Files.status(of: path) else { return }
     let unchangedOwner = uid_t.max
     _ = fchown(descriptor, unchangedOwner, status.st_gid)
     _ = fchmod(descriptor, status.st_mode & 0o777)
