@@ -6,31 +6,28 @@ final class BatchResultGrouper {
     let message: WorkReport.ResultMessage
     /// The title of the line if the group gets no second task.
     let firstTaskTitle: String
-    /// The range from the lowest to the highest task number, which may include tasks of other groups.
-    var taskNumbers: ClosedRange<Int>
-    var count: Int = 1
+    var taskNumbers: [Int]
   }
 
   private var groups: [Group] = []
 
   func add(_ message: WorkReport.ResultMessage, of task: HeldTask) {
-    guard let index = groups.firstIndex(where: { $0.message == message }) else {
-      groups.append(
-        Group(
-          message: message, firstTaskTitle: message.title(for: task), taskNumbers: task.number...task.number))
-      return
+    if let index = groups.firstIndex(where: { $0.message == message }) {
+      groups[index].taskNumbers.append(task.number)
+    } else {
+      let title = message.title(for: task)
+      groups.append(Group(message: message, firstTaskTitle: title, taskNumbers: [task.number]))
     }
-    let numbers = groups[index].taskNumbers
-    groups[index].taskNumbers = min(task.number, numbers.lowerBound)...max(task.number, numbers.upperBound)
-    groups[index].count += 1
   }
 
   /// Removes all groups, and returns a line for each, such as "[1-500] 500 tasks: done in 3 s".
   func takeLines() -> [WorkReport.ResultMessage] {
     defer { groups = [] }
     return groups.map { (group) -> WorkReport.ResultMessage in
-      let numbers = "[\(group.taskNumbers.lowerBound)-\(group.taskNumbers.upperBound)]"
-      let title = group.count == 1 ? group.firstTaskTitle : "\(numbers) \(group.count) tasks"
+      let numbers = group.taskNumbers.sorted()
+      // The range may include tasks of other groups.
+      let range = "[\(numbers[0])-\(numbers[numbers.count - 1])]"
+      let title = numbers.count == 1 ? group.firstTaskTitle : "\(range) \(numbers.count) tasks"
       return group.message.prefixed(withTitle: title)
     }
   }

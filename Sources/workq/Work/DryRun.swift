@@ -69,17 +69,16 @@ struct DryRun {
 
   /// Returns the first tasks of a queue after requeueing them, so that a slow reader of stdout keeps none from a worker.
   private func readTasks(of queue: String, maxCount: Int, with browser: ReportingBrowser) throws -> Waiting {
-    var tasks: [Delivery] = []
-    var readyCount = 0
+    var waiting: Waiting = (tasks: [], readyCount: 0)
     try settings.withConnection(for: "work") { connection, _ in
       // The closure runs again if the broker fails and there is another broker to try.
-      tasks = []
+      waiting.tasks = []
       DefaultQueueAdvice(settings, for: .work).report(near: connection)
       let options = QueueBrowser.Options(.look(maxCount: maxCount), from: queue)
-      let summary = try browser.browse(options, on: &connection) { tasks.append($0) }
-      readyCount = summary.initialReadyCount
+      let summary = try browser.browse(options, on: &connection) { waiting.tasks.append($0) }
+      waiting.readyCount = summary.initialReadyCount
     }
-    return (tasks, readyCount)
+    return waiting
   }
 
   private func report(_ step: CommandPreview.Step, queue: String) {

@@ -57,16 +57,15 @@ struct LastCounts {
 
   /// Looks for the tasks that `declare --recreate` has put aside, if the registry lists a `QUEUE.converting`.
   private func findStrandedTasks(for findings: inout RunFindings) {
-    let registry: RegistryContents? = findings.registry
     // A temporary queue that the worker has drained itself hides no task.
     let changedQueues: [String] = options.queues.filter { queue in
       let temporaryName: String = RelatedQueueNames(of: queue).conversionQueue
-      return registry?.entries[temporaryName] != nil && !options.queues.contains(temporaryName)
+      return findings.registry?.entries[temporaryName] != nil && !options.queues.contains(temporaryName)
     }
     guard !changedQueues.isEmpty else { return }
     let failure: String? = attempt { connection in
       findings.placesOfStrandedTasks = try changedQueues.compactMap {
-        try findStrandedTasks(of: $0, registry: registry, on: &connection)
+        try findStrandedTasks(of: $0, registry: findings.registry, on: &connection)
       }
     }
     if let failure {

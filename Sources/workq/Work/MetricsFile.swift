@@ -143,10 +143,9 @@ final class MetricsFile: WorkerObserver {
   private static func histogramSamples(of attempts: AttemptCounts) -> [Sample] {
     var samples: [Sample] = []
     var cumulativeCount = 0
-    for (index, count) in attempts.bucketCounts.enumerated() {
+    let upperBounds = AttemptCounts.bucketUpperBounds.map { "\($0 / .seconds(1))" } + ["+Inf"]
+    for (upperBound, count) in zip(upperBounds, attempts.bucketCounts) {
       cumulativeCount += count
-      let isLast = index == AttemptCounts.bucketUpperBounds.count
-      let upperBound = isLast ? "+Inf" : "\(AttemptCounts.bucketUpperBounds[index] / .seconds(1))"
       samples.append(Sample(suffix: "_bucket", labels: ["le": upperBound], value: "\(cumulativeCount)"))
     }
     samples.append(Sample(suffix: "_sum", value: "\(attempts.totalDuration / .seconds(1))"))
@@ -162,13 +161,7 @@ final class MetricsFile: WorkerObserver {
 
   /// Escapes a label value for the text format.
   static func escapedLabelValue(_ value: String) -> String {
-    value.escapingScalars { scalar in
-      switch scalar {
-      case "\\": "\\\\"
-      case "\"": "\\\""
-      case "\n": "\\n"
-      default: nil
-      }
-    }
+    let escapes: [Unicode.Scalar: String] = ["\\": "\\\\", "\"": "\\\"", "\n": "\\n"]
+    return value.escapingScalars { escapes[$0] }
   }
 }

@@ -96,8 +96,7 @@ final class SystemdNotifier: WorkerObserver {
       }
     if status != lastSentStatus { lines.append("STATUS=\(status)") }
     guard !lines.isEmpty else { return }
-    let wasSent = send(lines.joined(separator: "\n"))
-    if wasSent { lastSentStatus = status }
+    if send(lines.joined(separator: "\n")) { lastSentStatus = status }
   }
 
   /// Returns a text such as "connected to mq1:5672/, 1 running, 120 done, 2 parked; [123] resize cat.jpg for 5 min".

@@ -175,9 +175,8 @@ extension WorkReport {
     var object: JSONObject = [
       .attempt: task.attempt, .seconds: result.duration, .messageID: task.messageID,
       .bodyStart: TaskName.start(of: task.delivery.message.body), .outputFile: task.outputFile?.description,
+      .cpuSeconds: result.usage?.cpuTime, .maxRSSBytes: result.usage?.maxResidentBytes,
     ]
-    object[.cpuSeconds] = result.usage?.cpuTime
-    object[.maxRSSBytes] = result.usage?.maxResidentBytes
     object[.event] =
       switch (result.isOrphaned, result.decision, result.runResult) {
       case (true, _, _): "stale"
@@ -198,10 +197,9 @@ extension WorkReport {
     guard !result.isOrphaned else { return object }
     switch result.decision {
     case .ack: object[.action] = "ack"
-    case .retry where options.retryPolicy.isRetriedByBroker(task.history): object[.action] = "retry"
     case .retry(let delay):
       object[.action] = "retry"
-      object[.retryInSeconds] = delay
+      if !options.retryPolicy.isRetriedByBroker(task.history) { object[.retryInSeconds] = delay }
     case .requeue: object[.action] = "requeue"
     case .park: object[.action] = "park"
     case .drop: object[.action] = "drop"

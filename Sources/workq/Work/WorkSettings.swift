@@ -209,15 +209,13 @@ struct WorkSettings: Equatable {
       throw UsageError(
         "--replace does not know '\(unsupported.0)'", advice: advice ?? "use {}, {/}, {//}, {.} or {/.}")
     }
-    if command.replacement == .bodyAndFields {
-      for word in words.dropFirst() {
-        guard let suffix = Placeholders(in: word.octets, withFields: true).firstBodyPartSuffix else {
-          continue
-        }
-        throw UsageError(
-          "with --fields, '{\(suffix)}' would cut the task's JSON as if it were a path",
-          advice: "name the field: {name\(suffix)}; for literal braces, write {{ }}")
-      }
+    let suffixes = words.dropFirst().lazy.compactMap {
+      Placeholders(in: $0.octets, withFields: true).firstBodyPartSuffix
+    }
+    if command.replacement == .bodyAndFields, let suffix = suffixes.first {
+      throw UsageError(
+        "with --fields, '{\(suffix)}' would cut the task's JSON as if it were a path",
+        advice: "name the field: {name\(suffix)}; for literal braces, write {{ }}")
     }
     for code in CodeWord.all(in: words) {
       try refusePlaceholder(inCode: code.text, of: code.program, option: code.option)
