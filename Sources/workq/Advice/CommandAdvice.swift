@@ -139,12 +139,10 @@ struct CommandAdvice {
   /// of that are a word for `$0`, a space at the end of the code, or only programs such as rm(1). Without them, the code may
   /// run a program that needs only the task's variables.
   private var ignoredArgumentReason: String? {
-    guard !hasTaskOnInput, let script, script.isInline, script.shellScript?.mayFindTask == false else {
-      return nil
-    }
+    guard !hasTaskOnInput, let script, script.isInline, let shell = script.shellScript, !shell.mayFindTask
+    else { return nil }
     let wordsThroughCode = command.dropLast(script.trailingWords.count)
-    let isPlain =
-      script.shellScript?.commands.allSatisfy { PlaceholderAdvice.plainPrograms.contains($0.name) } == true
+    let isPlain = shell.commands.allSatisfy { PlaceholderAdvice.plainPrograms.contains($0.name) }
     // In `--argument -- bash -c`, the task is the code. In `env FILE={} sh -c CODE`, the task is in a variable.
     guard let code = wordsThroughCode.last, !code.hasPrefix("-"),
       !script.trailingWords.isEmpty || code.hasSuffix(" ") || isPlain,

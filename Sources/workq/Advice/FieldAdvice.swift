@@ -17,8 +17,7 @@ struct FieldAdvice {
   init(_ settings: Settings) {
     let work = settings.work
     let command = settings.operands
-    let replacesFields = work.command.replacement == .bodyAndFields
-    self.replacesFields = replacesFields
+    replacesFields = work.command.replacement == .bodyAndFields
     let allowsFields = work.batchSize == nil && work.residentFormat == nil
     let hasOwnNames = command.contains { Self.programsWithOwnNames.contains(CommandScript.basename(of: $0)) }
     guard allowsFields, !hasOwnNames, !work.command.alsoPassesBodyOnStdin else {
@@ -27,7 +26,7 @@ struct FieldAdvice {
     }
     let code = CodeWord.all(in: command).map(\.text)
     let words = command.dropFirst().filter { !code.contains($0) }
-    placeholders = words.flatMap { replacesFields ? Self.escapedNames(in: $0) : Self.names(in: $0) }
+    placeholders = words.flatMap(replacesFields ? Self.escapedNames(in:) : Self.names(in:))
   }
 
   /// Returns why the command must not run, if one of `placeholders` has turned out to name a field.

@@ -55,8 +55,7 @@ struct PlaceholderAdvice {
   }
 
   private var hasProgramWithoutTemplates: Bool {
-    let program = CommandScript.withoutLaunchers(command).prefix(1)
-    return Self.names(anyOf: Self.plainPrograms, in: Array(program))
+    Self.names(anyOf: Self.plainPrograms, in: CommandScript.withoutLaunchers(command).prefix(1))
   }
 
   private var missingOptionMistake: Mistake? {
@@ -105,7 +104,7 @@ struct PlaceholderAdvice {
     text.allSatisfy { $0.isLetter || $0.isNumber || punctuation.contains($0) }
   }
 
-  private static func names(anyOf programs: Set<String>, in words: [String]) -> Bool {
+  private static func names(anyOf programs: Set<String>, in words: some Sequence<String>) -> Bool {
     words.contains { programs.contains(CommandScript.basename(of: $0)) }
   }
 }

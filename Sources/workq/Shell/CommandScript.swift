@@ -104,10 +104,7 @@ struct CommandScript {
       ?? .shell(ShellScript(text, shellOptions: options))
   }
 
-  var shellScript: ShellScript? {
-    guard case .shell(let script) = source else { return nil }
-    return script
-  }
+  var shellScript: ShellScript? { if case .shell(let script) = source { script } else { nil } }
 
   /// How the script uses arguments, if it gets none and does not seem to read stdin.
   var missingArgument: ArgumentUse? {

@@ -95,7 +95,7 @@ struct ShellParser {
 
   private mutating func parseCompoundCommand(keyword: String, terminator: String) -> [ShellCommand] {
     // `for name; do` and `for name do` iterate over "$@".
-    let iteratesOverArguments = keyword == "for" && nextText != "(" && !isWord("in", at: 1)
+    let iteratesOverArguments = keyword == "for" && nextText != "(" && word(at: 1) != "in"
     var commands = parseList(until: terminator, keyword: keyword)
     if iteratesOverArguments { commands.insert(ShellCommand(parameters: ["@"]), at: 0) }
     let hasRedirection = !tokens.isEmpty && nextText == nil
@@ -108,7 +108,7 @@ struct ShellParser {
 
   /// Consumes `name()`, `function name` or `function name()`, and returns the name.
   private mutating func parseFunctionHead() -> String? {
-    let hasKeyword = isWord("function", at: 0)
+    let hasKeyword = word(at: 0) == "function"
     let head = tokens.dropFirst(hasKeyword ? 1 : 0)
     // `name=()` assigns an empty array, and does not define a function.
     guard case .word(let name) = head.first, !name.text.contains("=") else { return nil }
@@ -138,7 +138,7 @@ struct ShellParser {
         return substituted + [command]
       case .redirection(let replacesStandardInput):
         // `<&0`, `</dev/stdin` and `<"${1:-/dev/stdin}"` keep the input.
-        let keepsInput = isWord("0", at: 1) || word(at: 1)?.contains("/dev/stdin") == true
+        let keepsInput = word(at: 1) == "0" || word(at: 1)?.contains("/dev/stdin") == true
         if replacesStandardInput, !keepsInput { command.inheritsInput = false }
         isRedirectionTarget = true
         isOutputRedirection = !replacesStandardInput
@@ -174,8 +174,6 @@ struct ShellParser {
     guard case .word(let word) = tokens.dropFirst(offset).first else { return nil }
     return word.text
   }
-
-  private func isWord(_ text: String, at offset: Int) -> Bool { word(at: offset) == text }
 
   private static func replaceInput(of commands: inout [ShellCommand]) {
     for index in commands.indices { commands[index].inheritsInput = false }

@@ -32,7 +32,7 @@ struct ShellScript {
 
   /// Whether the script may work without arguments, although it uses them.
   var mayRunWithoutArguments: Bool {
-    let countsArguments = commands.contains { $0.parameters.contains("#") }
+    let countsArguments = usedParameters.contains("#")
     let setsArguments = commands.contains { $0.name == "set" && $0.words.contains("--") }
     // A wrapper such as zcat(1) passes its arguments and its stdin on to another program.
     let isWrapper = commands.contains { $0.name == "exec" && $0.parameters.contains { $0.contains("@") } }
@@ -40,16 +40,12 @@ struct ShellScript {
   }
 
   /// Whether the script uses `$0`, which is the first word after the code of `sh -c`.
-  var usesArgumentZero: Bool {
-    commands.contains { $0.parameters.contains { $0.hasPrefix("0") } }
-  }
+  var usesArgumentZero: Bool { usedParameters.contains { $0.hasPrefix("0") } }
 
   /// Whether the script uses any positional parameter in any way.
-  var usesAnyArgument: Bool {
-    commands.contains { command in
-      command.parameters.contains { $0.first.map("0123456789@*#!".contains) == true }
-    }
-  }
+  var usesAnyArgument: Bool { usedParameters.compactMap(\.first).contains(where: "0123456789@*#!".contains) }
+
+  private var usedParameters: [String] { commands.flatMap(\.parameters) }
 
   /// Whether the script may find its task in an argument or in a variable of workq.
   ///
