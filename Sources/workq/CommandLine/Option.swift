@@ -118,9 +118,7 @@ struct Option {
 
   /// Joins long names into a phrase such as "--lines, --null or --jsonl".
   private static func formatAlternatives(_ names: [String]) -> String {
-    let names = names.map { "--\($0)" }
-    let start = names.dropLast().joined(separator: ", ")
-    return start.isEmpty ? names[0] : "\(start) or \(names[names.count - 1])"
+    Quoted.list(names.map { "--\($0)" }, conjunction: "or")
   }
 
   /// Returns whether either option excludes the other.

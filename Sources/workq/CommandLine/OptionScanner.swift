@@ -108,19 +108,16 @@ struct OptionScanner {
         remainingArguments.removeFirst()
       }
       return nil
-    case .required:
-      if let attached { return attached }
+    case .required where attached == nil:
       guard let value = remainingArguments.popFirst() else {
         optionWithoutValue = option
         throw UsageError("\(name) needs a value: \(name) <\(option.valueName)>")
       }
       return value
-    case .optional: return attached
-    case .optionalInNextWord(let accepts):
-      if let attached { return attached }
+    case .optionalInNextWord(let accepts) where attached == nil:
       guard let nextWord = remainingArguments.first, accepts(nextWord) else { return nil }
-      remainingArguments.removeFirst()
-      return nextWord
+      return remainingArguments.removeFirst()
+    case .required, .optional, .optionalInNextWord: return attached
     }
   }
 }

@@ -72,9 +72,8 @@ enum OptionValue {
     _ text: String, among choices: [(word: String, choice: Choice)]
   ) throws(UsageError) -> Choice {
     if let found = choices.first(where: { $0.word == text }) { return found.choice }
-    let values = choices.map(\.word)
-    let list = values.dropLast().joined(separator: ", ")
-    throw UsageError("invalid value '\(Quoted.escaped(text))'", advice: "use \(list) or \(values.last ?? "")")
+    let list = Quoted.list(choices.map(\.word), conjunction: "or")
+    throw UsageError("invalid value '\(Quoted.escaped(text))'", advice: "use \(list)")
   }
 
   /// Parses a rate such as `10/s`, `90/m` or `5/h`.

@@ -110,10 +110,8 @@ enum ShellCompletions {
   private static func response(forIncompleteWord word: String, in context: Context) -> Response {
     if word.hasPrefix("--"), let equalsSign = word.firstIndex(of: "=") {
       let name = String(word[..<equalsSign])
-      guard let option = context.options.first(where: { $0.names.contains(name) }) else {
-        return .candidates([])
-      }
-      return values(of: option, in: context)
+      let option = context.options.first { $0.names.contains(name) }
+      return option.map { values(of: $0, in: context) } ?? .candidates([])
     }
     if word.hasPrefix("-") { return .candidates(optionCandidates(in: context)) }
     if let subcommand = context.subcommand { return operands(of: subcommand, word: word, in: context) }

@@ -32,17 +32,14 @@ enum Suggestion {
   /// Returns the error for an unknown subcommand, with a synonym or a similar name if there is any.
   static func unknownSubcommand(_ word: String) -> UsageError {
     let reason = "there is no subcommand '\(Quoted.escaped(word))'"
-    if ["log", "logs"].contains(word.lowercased()) {
-      let advice =
+    let advice: String? =
+      switch word.lowercased() {
+      case "log", "logs":
         "for a file with each task's output, use 'workq work --output-dir DIR'; for errors, 'workq failed'"
-      return UsageError(reason, advice: advice)
-    }
-    if ["save", "backup", "dump", "export", "restore"].contains(word.lowercased()) {
-      return UsageError(reason, advice: "see 'Save a queue to a file' in docs/recipes.md")
-    }
-    if let synonym = subcommandSynonyms[word.lowercased()] {
-      return UsageError(reason, advice: "use 'workq \(synonym)'")
-    }
+      case "save", "backup", "dump", "export", "restore": "see 'Save a queue to a file' in docs/recipes.md"
+      case let name: subcommandSynonyms[name].map { "use 'workq \($0)'" }
+      }
+    if let advice { return UsageError(reason, advice: advice) }
     let hint =
       Spelling.nearest(to: word, among: Subcommand.names + ["help"]).map { "; did you mean '\($0)'?" } ?? ""
     return UsageError("\(reason)\(hint)")

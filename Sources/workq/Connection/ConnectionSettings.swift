@@ -146,10 +146,9 @@ struct ConnectionSettings: Equatable {
   /// This machine's host name.
   static var hostName: String {
     let bufferSize = 256
-    var name = [CChar](repeating: 0, count: bufferSize)
+    var name = [UInt8](repeating: 0, count: bufferSize)
     unsafe gethostname(&name, name.count - 1)
-    let bytes = name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
-    return String(decoding: bytes, as: UTF8.self)
+    return String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
   }
 
   /// Whether an option or a variable names the broker.

@@ -50,10 +50,7 @@ enum ProgressLine {
   static func draw(_ text: String) {
     let text = text.prefix(fittingWidth: Terminal.size(of: STDERR_FILENO).columns - 1)
     state.withLock { state in
-      guard mayDraw else {
-        state.discardLine()
-        return
-      }
+      guard mayDraw else { return state.discardLine() }
       guard isReady(STDERR_FILENO, for: POLLOUT) else { return }
       state.remainingRedraws = maxRedraws
       let isUpToDate = state.isShown && state.text == text

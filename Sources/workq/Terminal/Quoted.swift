@@ -40,8 +40,13 @@ enum Quoted {
   static func names(_ names: [String], limit: Int = 5) -> String {
     var items = names.prefix(limit).map { "'\(escaped($0))'" }
     if names.count > limit { items.append("\(NumberFormat.grouped(names.count - limit)) more") }
-    guard let last = items.popLast() else { return "" }
-    return items.isEmpty ? last : "\(items.joined(separator: ", ")) and \(last)"
+    return list(items, conjunction: "and")
+  }
+
+  /// Joins items into a phrase such as "a, b or c".
+  static func list(_ items: [String], conjunction: String) -> String {
+    guard let last = items.last else { return "" }
+    return items.count == 1 ? last : "\(items.dropLast().joined(separator: ", ")) \(conjunction) \(last)"
   }
 
   /// Returns the text as one word for a POSIX shell, in single quotes if it needs them.

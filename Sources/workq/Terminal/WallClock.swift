@@ -14,10 +14,7 @@ enum WallClock {
 
   /// Formats a time in the user's time zone, such as "2026-11-30" and "09:05:00".
   static func localTime(secondsSince1970 seconds: Int) -> (date: String, timeOfDay: String) {
-    var time = time_t(seconds)
-    var parts = unsafe tm()
-    unsafe localtime_r(&time, &parts)
-    return unsafe format(parts)
+    format(seconds, inUTC: false)
   }
 
   /// The current time in ISO 8601 and UTC, to the second.
@@ -25,14 +22,14 @@ enum WallClock {
 
   /// Formats a time in ISO 8601 and UTC, such as "2026-11-30T09:05:00Z".
   static func iso8601(secondsSince1970 seconds: Int) -> String {
-    var time = time_t(seconds)
-    var parts = unsafe tm()
-    unsafe gmtime_r(&time, &parts)
-    let (date, timeOfDay) = unsafe format(parts)
+    let (date, timeOfDay) = format(seconds, inUTC: true)
     return "\(date)T\(timeOfDay)Z"
   }
 
-  private static func format(_ parts: tm) -> (date: String, timeOfDay: String) {
+  private static func format(_ seconds: Int, inUTC: Bool) -> (date: String, timeOfDay: String) {
+    var time = time_t(seconds)
+    var parts = unsafe tm()
+    if inUTC { unsafe gmtime_r(&time, &parts) } else { unsafe localtime_r(&time, &parts) }
     let year = unsafe parts.tm_year + baseYear
     let date = unsafe joinZeroPadded([year, parts.tm_mon + 1, parts.tm_mday], separator: "-")
     let timeOfDay = unsafe joinZeroPadded([parts.tm_hour, parts.tm_min, parts.tm_sec], separator: ":")

@@ -59,9 +59,7 @@ extension Settings {
             terminal.printDisconnect(warning, error: error, retryDelay: retryDelay)
           }
         case .resized: break
-        case .suspended:
-          terminal.leaveAlternateScreen()
-          return
+        case .suspended: terminal.leaveAlternateScreen()
         }
         terminal.draw(report.lines)
       }
