@@ -163,8 +163,7 @@ package struct PauseController: ~Copyable {
     let mayReconnect = isPaused || (queues.contains(where: \.hasRequestedPause) && error.isTransient)
     guard mayReconnect else { throw error }
     for index in queues.indices { queues[index].workers.isDisconnected = true }
-    let backoffDelay = connector.handleDisconnect(error) ?? .zero
-    let delay = min(backoffDelay, Self.maxReconnectDelay)
+    let delay = min(connector.handleDisconnect(error) ?? .zero, Self.maxReconnectDelay)
     nextRequestTime = .after(delay)
     report(.connectionLost(error, retryDelay: delay))
   }
@@ -252,8 +251,7 @@ package struct PauseController: ~Copyable {
     if case .opened = event { statusRequestTime = nil }
     lease.handle(event)
     for index in queues.indices {
-      let error = try queues[index].handle(event, on: connector.connection)
-      guard let error else { continue }
+      guard let error = try queues[index].handle(event, on: connector.connection) else { continue }
       if error.blamesHomeNode {
         reportUnavailableMarker(error)
       } else {

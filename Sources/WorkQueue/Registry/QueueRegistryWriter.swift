@@ -59,10 +59,9 @@ package final class QueueRegistryWriter {
   /// Registers a work queue or failed queue that this process has just created, and that is not temporary.
   package func registerCreatedQueue(_ name: String) {
     if Self.needsOwnRecord(name) { return enqueue(.workQueue(name)) }
-    guard let owner = RelatedQueueNames.workQueue(ofFailedQueue: name), Self.needsOwnRecord(owner) else {
-      return
+    if let owner = RelatedQueueNames.workQueue(ofFailedQueue: name), Self.needsOwnRecord(owner) {
+      enqueue(.createdFailedQueue(workQueue: owner))
     }
-    enqueue(.createdFailedQueue(workQueue: owner))
   }
 
   /// Registers a queue for `publish --delay`, without looking whether it is listed already.
@@ -89,8 +88,7 @@ package final class QueueRegistryWriter {
   package func registerRelatedQueue(_ name: String, of workQueue: String) {
     guard acceptsRecords else { return }
     let record = RegistryRecord.relatedQueue(name, workQueue: workQueue)
-    let isNew = relatedQueueRecords.insert(record).inserted
-    if isNew { enqueue(record) }
+    if relatedQueueRecords.insert(record).inserted { enqueue(record) }
   }
 
   /// Removes a work queue and its related queues from the registry.

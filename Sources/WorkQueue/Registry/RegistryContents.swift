@@ -20,9 +20,8 @@ package struct RegistryContents: Equatable, Sendable {
 
   /// Returns whether a retry queue, a delay queue or `QUEUE.converting` is listed, whose tasks belong in a work queue.
   package func mayHoldTasks(for workQueue: String, at now: Int) -> Bool {
-    let relatedQueues: [QueueFamily.Member] = (entries[workQueue] ?? []).map(
-      QueueFamily.Member.init(parsingName:))
-    return relatedQueues.contains { $0.role != .failed } || delayQueueNames(at: now)[workQueue] != nil
+    let roles = entries[workQueue, default: []].map { QueueFamily.Member(parsingName: $0).role }
+    return roles.contains { $0 != .failed } || delayQueueNames(at: now)[workQueue] != nil
       || entries[RelatedQueueNames(of: workQueue).conversionQueue] != nil
   }
 

@@ -76,12 +76,10 @@ package struct PeriodicMonitor<Snapshot>: ~Copyable {
       if nextSnapshotTime.hasPassed, connector.isOpen { try readAndReport() }
     } catch  where error.kind == .interrupted {
       // `run(signals:)` handles the signal that has caused the interruption.
-      return
     } catch {
       // After the first snapshot, every error is reported and retried, even a missing permission.
       guard error.isTransient || hasSnapshots else { throw error }
-      let backoffDelay = connector.handleDisconnect(error) ?? .zero
-      let delay = min(backoffDelay, Self.maxReconnectDelay)
+      let delay = min(connector.handleDisconnect(error) ?? .zero, Self.maxReconnectDelay)
       nextSnapshotTime = .after(delay)
       report(.connectionLost(error, retryDelay: delay))
     }

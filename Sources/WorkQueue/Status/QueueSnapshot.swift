@@ -18,11 +18,7 @@ package struct QueueSnapshot: Equatable, Sendable {
   package var hasConsumers: Bool { (status?.consumerCount ?? 0) > 0 }
 
   /// Whether the queue may have tasks, including unacked tasks that a consumer such as a `QueueBrowser` holds.
-  package var mayHoldTasks: Bool {
-    if error != nil { return true }
-    guard let status else { return false }
-    return status.readyCount + status.consumerCount > 0
-  }
+  package var mayHoldTasks: Bool { error != nil || hasConsumers || (status?.readyCount ?? 0) > 0 }
 }
 
 /// The snapshots of the queues of one `QueueFamily`.

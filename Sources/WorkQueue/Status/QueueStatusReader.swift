@@ -81,10 +81,6 @@ package struct QueueStatusReader {
     }
   }
 
-  private func isKnown(_ member: QueueFamily.Member) -> Bool {
-    families.contains { $0.knownNames.contains(member.name) }
-  }
-
   private func read(
     _ member: QueueFamily.Member, response: QueueResponse?, on connection: inout Connection
   ) throws(AMQPError) -> QueueSnapshot {
@@ -95,8 +91,9 @@ package struct QueueStatusReader {
       let status = try Connection.verifiedStatus(ofQueue: member.name, response: response, on: &connection)
       return QueueSnapshot(member: member, status: status)
     } catch {
+      let isGuess = member.role != .work && !families.contains { $0.knownNames.contains(member.name) }
       switch error.kind {
-      case .accessRefused where member.role != .work && !isKnown(member):
+      case .accessRefused where isGuess:
         return QueueSnapshot(
           member: member, status: nil, error: reportsAccessErrors ? error : nil, isRefusedGuess: true)
       case .unavailable, .locked, .accessRefused:

@@ -156,10 +156,7 @@ final class CompletionOutbox {
   }
 
   private func handleResult(of publish: BatchPublish, error: AMQPError?) {
-    if let error, error.isTransient {
-      let retryDelay = outbox.scheduleRetry(of: publish, after: error)
-      if retryDelay != nil { return }
-    }
+    if let error, error.isTransient, outbox.scheduleRetry(of: publish, after: error) != nil { return }
     let queue = publish.batch.queue
     publish.batch.hasResult = true
     if error != nil {

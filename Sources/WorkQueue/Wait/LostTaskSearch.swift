@@ -178,8 +178,7 @@ package final class LostTaskSearch {
     guard counter.workloads.allSatisfy(Self.isEmpty) else { return false }
     if let searchError = counter.searchError { throw searchError }
     guard let blindSpot = try findBlindSpot(using: counter) else { return true }
-    let isNew = reportedBlindSpots.insert(blindSpot).inserted
-    if isNew { report(.inconclusive(blindSpot)) }
+    if reportedBlindSpots.insert(blindSpot).inserted { report(.inconclusive(blindSpot)) }
     return false
   }
 

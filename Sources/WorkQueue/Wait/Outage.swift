@@ -29,8 +29,7 @@ struct Outage {
     nextAttemptAt = .after(min(retryDelay, Self.maxReconnectDelay))
     isBrokerUnreachable = lastError != nil
     lastError = error
-    let isNew = reportedDetails.insert(error.detail).inserted
-    return isNew ? .began(error) : nil
+    return reportedDetails.insert(error.detail).inserted ? .began(error) : nil
   }
 
   /// Records that the connection works.

@@ -156,8 +156,7 @@ package final class QueueWaiter {
       return reason
     }
 
-    let haveRepliesArrived = sleep(until: replyDeadline)
-    guard haveRepliesArrived else { return nil }
+    guard sleep(until: replyDeadline) else { return nil }
     try counter.finishCount()
     hiddenRetries?.record(counter.workloads, at: requestTime)
     let verdict = try evaluateCount(of: counter, at: requestTime)
@@ -302,8 +301,7 @@ package final class QueueWaiter {
   // MARK: Reports
 
   private func reportOnce(_ event: Event, key: String) {
-    let isNew = reportedKeys.insert(key).inserted
-    if isNew { report(event) }
+    if reportedKeys.insert(key).inserted { report(event) }
   }
 
   /// Reports what keeps the wait from ending, and the doubts that will remain at its end.

@@ -6,14 +6,10 @@ internal import SystemSupport
 /// The replies collect in the socket until `takeReplies()` reads them, and a late reply counts for the next request.
 /// The survey has a connection of its own, because an alarm blocks a connection that has published a request.
 struct WorkerSurvey {
-  private var connection: Connection
-  private var askedQueues: [String] = []
+  private(set) var connection: Connection
+  private(set) var askedQueues: [String] = []
   /// Why the broker refuses the requests for good, usually a missing permission; no more requests are sent then.
   private(set) var refusal: AMQPError?
-
-  init(at address: Address, options: Connection.Options) throws(AMQPError) {
-    connection = try .open(to: address, options: options)
-  }
 
   /// Why the broker blocks publishers, if it has blocked the last request.
   ///
@@ -70,9 +66,4 @@ struct WorkerSurvey {
     guard !error.isTransient else { throw error }
     refusal = error.with(operation: "ask the workers")
   }
-
-  /// Sends a heartbeat if one is due.
-  func keepAlive() { connection.keepAlive() }
-
-  func close() { connection.close() }
 }

@@ -64,8 +64,7 @@ package struct Workload: Equatable {
     else {
       return nil
     }
-    let hasReadyTasks = snapshots.readyCount(of: .work) > 0
-    if !hasReadyTasks {
+    if snapshots.readyCount(of: .work) == 0 {
       let holdsEndedTasks = workers.contains { $0.unfinishedCount > $0.prefetchedCount }
       return holdsEndedTasks ? Stall(queue: workQueue, cause: .endedTasksHeld) : nil
     }

@@ -31,7 +31,7 @@ final class WorkloadCounter {
   init(
     on connection: Connection, knownFamilies: [QueueFamily], resolveFamilies: @escaping FamilyResolver
   ) throws(AMQPError) {
-    survey = try WorkerSurvey(at: connection.pinnedAddress, options: connection.options)
+    survey = WorkerSurvey(connection: try .open(to: connection.pinnedAddress, options: connection.options))
     self.connection = connection
     self.knownFamilies = knownFamilies
     self.resolveFamilies = resolveFamilies
@@ -214,11 +214,11 @@ final class WorkloadCounter {
   /// Sends the heartbeats that are due; the owner calls this while it waits.
   func keepAlive() {
     connection.keepAlive()
-    survey.keepAlive()
+    survey.connection.keepAlive()
   }
 
   func close() {
-    survey.close()
+    survey.connection.close()
     connection.close()
   }
 }
