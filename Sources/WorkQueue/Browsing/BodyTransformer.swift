@@ -66,8 +66,7 @@ final class BodyTransformer {
     _ = supervisor.processDeadlines(at: .now) { $0.result == .exited(0) }
     let finishedRun = supervisor.drainAndTakeFinished(at: .now).first
     _ = supervisor.takeVanished(at: .now)
-    let failureToStart = startFailure.take()
-    guard let runResult = failureToStart ?? finishedRun?.result else { return nil }
+    guard let runResult = startFailure.take() ?? finishedRun?.result else { return nil }
     currentTask = nil
     guard runResult == .exited(0), let finishedRun else { return (task, .failure(runResult)) }
     if let failure = Self.failure(for: finishedRun.child.output) { return (task, .failure(failure)) }

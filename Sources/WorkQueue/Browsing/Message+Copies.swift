@@ -21,9 +21,8 @@ extension Message {
     {
       headers[TaskHeaders.exchange] = .text(firstDeath.exchange)
       headers[TaskHeaders.routingKey] = .text(firstDeath.routingKey)
-      copy.properties.headers = headers
     }
-    if copy.properties.headers?.entries.isEmpty == true { copy.properties.headers = nil }
+    copy.properties.headers = headers.entries.isEmpty ? nil : headers
     return copy
   }
 

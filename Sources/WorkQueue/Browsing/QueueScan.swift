@@ -224,8 +224,7 @@ struct QueueScan {
     } else if emptinessCheckCount < Self.maxChecksBeforeGet {
       // A slow broker may still have tasks for the consumer, and a task from `basic.get` would overtake these tasks.
       // This was seen with 100,000 tasks on a busy RabbitMQ 3.10.
-      let readyCount = try fetchCounts().readyCount
-      if readyCount > 0 { return }
+      if try fetchCounts().readyCount > 0 { return }
     }
     try sendGet()
   }

@@ -138,8 +138,6 @@ struct Backlog<Item: PendingPublish> {
   /// Records that a destination is unresponsive, and removes and returns its messages, first those in flight.
   mutating func abandon(_ destination: DestinationState) -> [Item] {
     destination.recordConfirmTimeout()
-    let unconfirmed = window.removeAll(for: destination)
-    let removedUnsent = removeUnsent { $0.destinationState === destination }
-    return unconfirmed + removedUnsent
+    return window.removeAll(for: destination) + removeUnsent { $0.destinationState === destination }
   }
 }

@@ -420,7 +420,6 @@ struct Outbox<Item: PendingPublish>: ~Copyable {
     backlog.requeueUnconfirmed()
     nextFlushAt = .past
     let delay = connector.handleDisconnect(error, unresponsiveFor: silence)
-    if hasTimedOutInAlarm, hasUsedUpRetryTimeout { return nil }
-    return delay
+    return hasTimedOutInAlarm && hasUsedUpRetryTimeout ? nil : delay
   }
 }

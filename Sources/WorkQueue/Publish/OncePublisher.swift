@@ -68,13 +68,11 @@ package struct OncePublisher: ~Copyable {
   private static let minRetryTimeout: Duration = .seconds(10)
 
   private let token: DeduplicationToken
-  private let report: (OutboxEvent) -> Void
   private var outbox: Outbox<PublishTask>
   private var logVerbose: (String) -> Void { outbox.options.connectionOptions.logVerbose }
 
   init(_ options: OutboxOptions, token: DeduplicationToken, report: @escaping (OutboxEvent) -> Void) {
     self.token = token
-    self.report = report
     // Heartbeats are always on, because otherwise a frozen owner would keep the lock.
     func addressesWithHeartbeats() -> [Address] {
       options.brokers.refresh().map { address in
@@ -102,7 +100,7 @@ package struct OncePublisher: ~Copyable {
       do throws(AMQPError) {
         let connection = try outbox.openConnection()
         hasLoggedIn = true
-        report(.connected(serverVersion: connection.serverVersion, address: connection.address))
+        outbox.report(.connected(serverVersion: connection.serverVersion, address: connection.address))
         defer { connection.close() }
         let lock = try acquireLockUnlessPublished(pair: pair, on: connection)
         guard lock == .acquired else { return .skipped(tokenQueue: token.tokenQueue(pair: pair).name) }
@@ -132,7 +130,7 @@ package struct OncePublisher: ~Copyable {
           if retryDelay == nil, isForbidden { return .forbidden(error) }
           guard let retryDelay else { throw error }
           pair = DeduplicationToken.pairNumbers.lowerBound
-          report(.disconnected(error, unconfirmedCount: 0, retryDelay: retryDelay))
+          outbox.report(.disconnected(error, unconfirmedCount: 0, retryDelay: retryDelay))
           EventLoop.wait(until: outbox.connector.nextAttemptAt)
         }
       }

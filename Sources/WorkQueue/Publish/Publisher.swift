@@ -166,8 +166,7 @@ package struct Publisher: ~Copyable {
   package mutating func publish(_ source: inout some TaskSource & ~Copyable) throws(AMQPError) {
     while !source.hasFinishedAllCalls {
       do throws(AMQPError) {
-        let result = try runTurn(&source)
-        if result == .finished { return }
+        if try runTurn(&source) == .finished { return }
       } catch {
         // The replies that arrived before the connection ended still count.
         deliverReplies(to: &source)

@@ -58,9 +58,7 @@ package struct Spool: ~Copyable {
   ///   signal asks to stop.
   package func lock(until deadline: Instant) throws(SpoolError) -> Bool {
     var backoff = Backoff(from: .milliseconds(1), to: .milliseconds(100))
-    while true {
-      let isLocked = try inSpool(disk.tryLock(lockFile))
-      if isLocked { break }
+    while try !inSpool(disk.tryLock(lockFile)) {
       guard !deadline.hasPassed, Signals.stopSignal == nil else { return false }
       EventLoop.wait(until: min(deadline, .after(backoff.nextDelay())))
     }

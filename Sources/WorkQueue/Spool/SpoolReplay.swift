@@ -115,8 +115,7 @@ package struct SpoolReplay {
   ) throws(SpoolError) -> LockResult {
     assert(brokerError == nil, "a replay must end at the first error of the broker")
     let spool = try Spool(directory: directory, disk: options.disk)
-    let isLocked = try spool.lock(until: lockDeadline)
-    guard isLocked else { return .unavailable }
+    guard try spool.lock(until: lockDeadline) else { return .unavailable }
     let hasTasks = try !spool.segments().isEmpty
     // Flushing an empty spool needs no broker. New tasks do, so the check is made on their behalf, too.
     if hasTasks || purpose == .beforeNewTasks {

@@ -46,10 +46,7 @@ package struct SpooledPublish: ~Copyable {
   private var canPublish: Bool { !isBehindAnotherProcess && brokerError == nil }
 
   /// The error of the broker, if it is one that no later attempt can overcome.
-  private var fatalBrokerError: AMQPError? {
-    guard let brokerError, !brokerError.kind.isRecoverable else { return nil }
-    return brokerError
-  }
+  private var fatalBrokerError: AMQPError? { brokerError?.kind.isRecoverable == false ? brokerError : nil }
 
   /// Publishes or spools all tasks of the source, unless the limit is reached.
   ///

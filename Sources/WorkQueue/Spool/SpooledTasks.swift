@@ -145,17 +145,11 @@ struct SpooledTasks: TaskSource {
 
   mutating func next() -> SourceItem {
     while !environment.isStopRequested() {
-      guard let task = popSendableTask() else {
-        return group.deferred.isEmpty ? .end : .waitForBroker
-      }
+      let nextTask = group.sendable.popFirst() ?? (hasBrokerResponded ? group.deferred.popFirst() : nil)
+      guard let task = nextTask else { return group.deferred.isEmpty ? .end : .waitForBroker }
       if blockedDestinations[task.envelope.destinationKey] == nil { return .task(task) }
     }
     return .end
-  }
-
-  private mutating func popSendableTask() -> PublishTask? {
-    if let task = group.sendable.popFirst() { return task }
-    return hasBrokerResponded ? group.deferred.popFirst() : nil
   }
 
   /// Records that a task was published or rejected, or that its destination accepts nothing for now.

@@ -46,8 +46,7 @@ package final class NewQueueGuard {
   package func add(_ queue: String, createdOn connection: Connection) {
     // Other brokers have no quorum queues to flush with, and nothing is known about their buffers.
     guard connection.brokerVersion != nil else { return }
-    var queues = nextBatch.take()?.queues ?? []
-    queues.insert(queue)
+    let queues = (nextBatch.take()?.queues ?? []).union([queue])
     nextBatch = Batch(
       queues: queues, workQueue: RelatedQueueNames.workQueue(of: queue), address: connection.pinnedAddress,
       options: connection.options, deadline: .after(Self.maxBufferTime))

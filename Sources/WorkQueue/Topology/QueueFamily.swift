@@ -122,9 +122,7 @@ extension QueueFamily.Member: Comparable {
   package static func < (left: Self, right: Self) -> Bool {
     if left.role != right.role { return left.roleIndex < right.roleIndex }
     if left.hasLegacyName != right.hasLegacyName { return right.hasLegacyName }
-    let leftDelay = left.delay ?? .zero
-    let rightDelay = right.delay ?? .zero
-    if leftDelay != rightDelay { return leftDelay < rightDelay }
+    if left.delay != right.delay { return (left.delay ?? .zero) < (right.delay ?? .zero) }
     return left.name > right.name
   }
 

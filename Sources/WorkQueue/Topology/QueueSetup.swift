@@ -135,10 +135,8 @@ private struct SetupProcedure {
       return try setUpWorkQueue(name, type: type, isKnownMissing: isKnownMissing)
     case .queueBeside(let otherNames, let name, let type):
       if try checkExistence(of: name) { return ResolvedQueue(name: name) }
-      for otherName in otherNames {
-        if try checkExistence(of: otherName) {
-          return try setUpWorkQueue(name, type: type, isKnownMissing: true)
-        }
+      for otherName in otherNames where try checkExistence(of: otherName) {
+        return try setUpWorkQueue(name, type: type, isKnownMissing: true)
       }
       throw .failed(Self.missingQueueError(name))
     case .plainQueue(let name, let type):

@@ -224,9 +224,7 @@ package struct ReconnectingConnection: ~Copyable {
 
   /// Refreshes the list of brokers, and drops the connection if their addresses or credentials have changed.
   mutating func dropConnectionIfBrokersChanged() {
-    guard connection != nil else { return }
-    let currentAddresses = brokers.refresh()
-    if currentAddresses != addresses { dropConnection() }
+    if connection != nil, brokers.refresh() != addresses { dropConnection() }
   }
 
   /// Closes the socket without sending `connection.close`.

@@ -109,19 +109,15 @@ package struct RecordReader {
         return nil
       }
       if decoding == .utf16 { try moveUTF16ToSplitter(of: chunks.input) }
-      closeInput()
+      self.chunks = nil
       // Without a delimiter, the whole input is the record, even if it is empty.
       return delimiter.isEmpty ? .record(splitter.takeRemainder() ?? []) : nil
     } catch {
-      closeInput()
+      self.chunks = nil
+      utf16Buffer = []
       splitter = RecordSplitter(delimiter: delimiter)
       return .unreadable(chunks.input, error)
     }
-  }
-
-  private mutating func closeInput() {
-    chunks = nil
-    utf16Buffer = []
   }
 
   /// Appends a chunk to the splitter, or to `utf16Buffer` if the input begins with a byte order mark of UTF-16.

@@ -36,8 +36,7 @@ package struct RecordSplitter {
 
   /// Removes and returns the next complete record, or returns nil if more bytes are needed.
   package mutating func next() -> [UInt8]? {
-    guard !delimiter.isEmpty else { return nil }
-    guard let recordEnd = advanceToDelimiter() else { return nil }
+    guard !delimiter.isEmpty, let recordEnd = advanceToDelimiter() else { return nil }
     let record = makeRecord(from: buffer[recordStart..<recordEnd])
     recordStart = recordEnd + delimiter.count
     searchStart = recordStart
