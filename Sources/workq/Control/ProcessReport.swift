@@ -3,11 +3,13 @@ internal import WorkQueue
 
 /// The output of `workq ps`, which is a table or JSON, and with `--watch` at a terminal a screen.
 struct ProcessReport: WatchReport {
-  /// A task in the table, with the worker that runs it.
+  /// A task, with the worker that has it.
   private struct Entry {
     let queue: String
     let worker: ControlReply
     let task: ControlTaskInfo
+
+    var jsonObject: JSONObject { ProcessReport.jsonObject(for: task, worker: worker, queue: queue) }
   }
 
   /// The columns of the table, without the last column, which has the bodies.
@@ -47,7 +49,7 @@ struct ProcessReport: WatchReport {
   /// Prints one snapshot as a table with a summary, or as JSON.
   func report(_ workersByQueue: [QueueWorkers], to console: Console) {
     if console.isJSON {
-      for object in workersByQueue.flatMap(Self.jsonObjects) { console.print(object) }
+      for object in Self.entries(of: workersByQueue).map(\.jsonObject) { console.print(object) }
     } else {
       let table = tableLines(workersByQueue, width: Terminal.stdoutWidth)
       let hasTasks = table.count > 1
@@ -77,20 +79,22 @@ struct ProcessReport: WatchReport {
       rows: rows)
   }
 
+  /// Returns each task that the workers have listed, including the prefetched tasks.
+  private static func entries(of workersByQueue: [QueueWorkers]) -> [Entry] {
+    workersByQueue.flatMap { workers in
+      workers.replies.flatMap { worker in
+        worker.tasks.map { Entry(queue: workers.queue, worker: worker, task: $0) }
+      }
+    }
+  }
+
   // MARK: Text
 
   /// Returns the heading, and a line for each running task, the oldest first.
   ///
   /// `width` is the width of the terminal, or nil if stdout is not a terminal.
   private func tableLines(_ workersByQueue: [QueueWorkers], width: Int?) -> [String] {
-    var entries: [Entry] = []
-    for workers in workersByQueue {
-      for worker in workers.replies {
-        for task in worker.tasks where task.state != .prefetched {
-          entries.append(Entry(queue: workers.queue, worker: worker, task: task))
-        }
-      }
-    }
+    var entries = Self.entries(of: workersByQueue).filter { $0.task.state != .prefetched }
     entries.sort { $0.task.elapsed > $1.task.elapsed }
     let uuidLength = width == nil ? .max : Self.distinguishingLength(of: entries.compactMap(\.task.messageID))
     var rows = entries.map { Self.row(for: $0, uuidLength: uuidLength) }
@@ -203,13 +207,6 @@ struct ProcessReport: WatchReport {
   }
 
   // MARK: JSON
-
-  /// Returns an object for each task that the workers have listed, including the prefetched tasks.
-  private static func jsonObjects(for workers: QueueWorkers) -> [JSONObject] {
-    workers.replies.flatMap { worker in
-      worker.tasks.map { jsonObject(for: $0, worker: worker, queue: workers.queue) }
-    }
-  }
 
   /// Returns the object that `ps` and `cancel` print for a task.
   static func jsonObject(for task: ControlTaskInfo, worker: ControlReply, queue: String) -> JSONObject {

@@ -10,12 +10,10 @@ enum RunningTasks {
     // Errors are ignored, because a shell does not show them while it completes a word.
     try? settings.forShellCompletion.withConnection(for: "completion") { connection, _ in
       let queue = try settings.hasExplicitQueue ? settings.connection.queueNames(settings.operands)[0] : nil
-      let replies = try QueueWorkers.collect(forQueue: queue, on: &connection).flatMap(\.replies)
-      candidates = replies.flatMap { reply in
-        reply.tasks.compactMap { task in
-          task.messageID.map {
-            ($0, "\(task.name(width: TaskName.logWidth)) on \(reply.host)")
-          }
+      for reply in try QueueWorkers.collect(forQueue: queue, on: &connection).flatMap(\.replies) {
+        for task in reply.tasks {
+          guard let id = task.messageID else { continue }
+          candidates.append((id, "\(task.name(width: TaskName.logWidth)) on \(reply.host)"))
         }
       }
     }
