@@ -71,9 +71,8 @@ struct FailedRecordsFile: ~Copyable {
     recordCount += 1
     let recordOffset = lseek(descriptor, 0, SEEK_CUR)
     errorNumber = StandardStreams.writeAll(prefix + record + delimiter, to: descriptor)
-    guard errorNumber != nil else { return }
     // Remove what was written of the record, because that part would later be published as a different task.
-    _ = ftruncate(descriptor, recordOffset)
+    if errorNumber != nil { _ = ftruncate(descriptor, recordOffset) }
   }
 
   /// Flushes the records to the disk, and removes the file if it is empty.
@@ -105,8 +104,7 @@ struct FailedRecordsFile: ~Copyable {
   /// Returns whether `path` is a directory entry for this inode, and not a symbolic link to it.
   private func pathNamesDirectly(inode: ino_t) -> Bool {
     var entryStatus = stat()
-    guard unsafe lstat(path.cString, &entryStatus) == 0 else { return false }
-    return entryStatus.st_ino == inode
+    return unsafe lstat(path.cString, &entryStatus) == 0 && entryStatus.st_ino == inode
   }
 
   private static func writeFailure(path: FilePath, errorNumber: Int32) -> Failure {

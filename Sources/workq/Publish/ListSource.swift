@@ -164,8 +164,7 @@ struct ListSource: RecordSource {
 
   /// Suggests another delimiter at a terminal, if the whole input was one record with several newlines or NUL bytes.
   private mutating func suggestDelimiterForSoleRecord() {
-    guard let record = soleRecord.take() else { return }
-    guard Console.stderrIsTerminal else { return }
+    guard let record = soleRecord.take(), Console.stderrIsTerminal else { return }
     let areLines = inputSettings.delimiter == [UInt8(ascii: "\n")]
     let likelyDelimiter = areLines ? 0 : UInt8(ascii: "\n")
     let count = record.count { $0 == likelyDelimiter }

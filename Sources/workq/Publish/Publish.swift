@@ -28,8 +28,7 @@ struct Publish {
   static func withGracefulStop(settings: Settings, body: () throws -> Void) throws {
     let publish = settings.publish
     guard publish.input.isBatch || publish.spool.isEnabled || publish.completionWait != .disabled else {
-      try body()
-      return
+      return try body()
     }
     let signals = try Signals(stopSignals: [SIGINT, SIGTERM, SIGHUP], interruptRequestsAfter: 2)
     try body()

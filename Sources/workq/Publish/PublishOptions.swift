@@ -276,11 +276,8 @@ extension Publish {
             "flush-spool": "", "unless-waiting": "",
           ]
         ) { (settings, value) throws(UsageError) in
-          if let value {
-            settings.publish.completionWait = .limited(try OptionValue.parseDuration(value))
-          } else {
-            settings.publish.completionWait = .unlimited
-          }
+          settings.publish.completionWait =
+            if let value { .limited(try OptionValue.parseDuration(value)) } else { .unlimited }
         },
         .value(
           "unless-waiting", valueName: "n", common: true,

@@ -46,9 +46,8 @@ struct PublishReport {
 
   /// Reports a record that was not published; `envelope` is nil if the record is not a valid task.
   func reportFailed(recordNumber: Int, envelope: Envelope?, reason: String) {
-    if settings.output.isJSON {
-      printJSON(event: "failed", recordNumber: recordNumber, envelope: envelope, error: reason)
-    }
+    guard settings.output.isJSON else { return }
+    printJSON(event: "failed", recordNumber: recordNumber, envelope: envelope, error: reason)
   }
 
   /// Reports that nothing is published, because the limit of `--unless-waiting` is reached.

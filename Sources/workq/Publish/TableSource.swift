@@ -30,11 +30,7 @@ struct TableSource: RecordSource {
   private mutating func reportNewColumns() {
     guard reader.columns != reportedColumns else { return }
     reportedColumns = reader.columns
-    let names = reportedColumns.map { name in
-      Quoted.truncated(Array(name.utf8), maxBytes: Self.maxReportedNameLength) {
-        String(decoding: $0, as: UTF8.self)
-      }
-    }
+    let names = reportedColumns.map { Quoted.truncated(text: $0, maxBytes: Self.maxReportedNameLength) }
     console.terminalNote("columns: \(Quoted.names(names, limit: Self.maxReportedColumns))")
   }
 }

@@ -83,9 +83,8 @@ extension TaskTemplate {
       console.terminalNote(
         "with --ttl 0, a task is discarded unless a worker takes it at once (for no limit, leave out --ttl)")
     }
-    if let delay {
-      let roundedDelay = DelayQueue.roundedDelay(delay)
-      if roundedDelay != delay { console.debug("the delay is rounded up to \(roundedDelay.formatted)") }
+    if let roundedDelay = delay.map(DelayQueue.roundedDelay), roundedDelay != delay {
+      console.debug("the delay is rounded up to \(roundedDelay.formatted)")
     }
   }
 }

@@ -6,13 +6,8 @@ internal import WorkQueue
 /// Each reading of a quorum queue counts towards its delivery limit, so no queue is read more than twice. The first reading
 /// resolves abbreviated IDs and counts the tasks for the question, and is skipped if neither is needed.
 struct FilteredPurge {
-  private let settings: Settings
-  private var search: TaskSearch
-
-  init(_ settings: Settings, browser: ReportingBrowser) {
-    self.settings = settings
-    search = TaskSearch(settings, browser: browser)
-  }
+  let settings: Settings
+  private(set) var search: TaskSearch
 
   private var console: Console { settings.output.console }
   private var idSelection: IDSelection { search.idSelection }

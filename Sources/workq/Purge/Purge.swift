@@ -23,10 +23,11 @@ struct Purge {
       let contents = try settings.readRegistry(on: connection, console: console).contents
       let registry = contents?.entries ?? [:]
       DefaultQueueAdvice(settings, for: .purge).report(near: connection, registry: registry)
-      try UnfinishedConversion.report(
-        in: names.map { family(of: $0, registeredNames: registry[$0] ?? []) }, registry: contents,
-        on: &connection
-      ) { if purgeSettings.includesRelatedQueues { console.alwaysWarn($0) } else { console.warning($0) } }
+      let namedFamilies = names.map { family(of: $0, registeredNames: registry[$0] ?? []) }
+      let conversions = try UnfinishedConversion.find(in: namedFamilies, registry: contents, on: &connection)
+      for text in conversions.map(\.message) {
+        if purgeSettings.includesRelatedQueues { console.alwaysWarn(text) } else { console.warning(text) }
+      }
       let families = try readFamilies(of: names, registry: contents, on: &connection)
       // All queues are checked first, so that nothing is removed if one name is misspelt.
       try checkExistence(of: names, families: families, registry: registry)
@@ -35,7 +36,7 @@ struct Purge {
       }
       hasBegun = true
       if hasFilter {
-        var purge = FilteredPurge(settings, browser: browser)
+        var purge = FilteredPurge(settings: settings, search: TaskSearch(settings, browser: browser))
         try purge.run(families, on: &connection) { try readFamiliesAgain(of: names, on: &$0) }
         if contents == nil { report.warnAboutUnlistedDelays() }
         return

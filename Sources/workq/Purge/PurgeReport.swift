@@ -25,13 +25,10 @@ struct PurgeReport {
   ) throws(AMQPError) {
     guard purgeSettings.deletesQueue || purgeSettings.includesRelatedQueues else { return }
     guard !settings.queueFamily.includesListedDelays else { return }
-    if let registry {
-      let options = purgeSettings.includesRelatedQueues ? "--delay all" : "--all --delay all"
-      try DelayedTaskAdvice(workQueues: names, registry: registry)
-        .report(remedy: "to remove them, too, add \(options)", on: &connection, console: console)
-    } else {
-      warnAboutUnlistedDelays()
-    }
+    guard let registry else { return warnAboutUnlistedDelays() }
+    let options = purgeSettings.includesRelatedQueues ? "--delay all" : "--all --delay all"
+    try DelayedTaskAdvice(workQueues: names, registry: registry)
+      .report(remedy: "to remove them, too, add \(options)", on: &connection, console: console)
   }
 
   /// Says that delayed tasks were not looked for, because the registry is turned off or cannot be read.

@@ -178,7 +178,9 @@ struct Declare {
       connection.brokerVersion?.classicQueuesSkipFsync == true,
       try connection.revealedType(ofQueue: name) != .quorum
     else { return }
-    console.warning(DeclareAdvice.powerCutWarning(forClassicQueue: name))
+    console.warning(
+      "with these options, '\(name)' is a classic queue, so a power cut of the broker can lose its newest tasks"
+    )
   }
 
   /// Warns about the properties that lose tasks, most of them in only one type of queue.

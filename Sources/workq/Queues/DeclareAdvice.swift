@@ -14,11 +14,6 @@ enum DeclareAdvice {
     return "declaring '\(ConnectionSettings.defaultQueue)', because '\(name)' is the value of --dead-letter"
   }
 
-  /// Returns the warning about a classic queue that was created because the options rule out the default queue.
-  static func powerCutWarning(forClassicQueue name: String) -> String {
-    "with these options, '\(name)' is a classic queue, so a power cut of the broker can lose its newest tasks"
-  }
-
   /// Returns a note if `--type quorum` has found a work queue with the default queue's safeguards.
   static func sharingNote(for requested: Queue, acceptedAs accepted: Queue) -> String? {
     guard requested.arguments.queueType == .quorum, accepted != requested,

@@ -49,8 +49,7 @@ struct QueueFamilySettings: Equatable {
 
   /// Warns if `--failed-queue` names a missing queue, because the name may be misspelt.
   func warnIfFailedQueueIsMissing(on connection: Connection, console: Console) throws(AMQPError) {
-    guard let failedQueue else { return }
-    guard try connection.status(ofQueue: failedQueue) == nil else { return }
+    guard let failedQueue, try connection.status(ofQueue: failedQueue) == nil else { return }
     console.warning("there is no queue '\(failedQueue)'; workers create it when they park the first task")
   }
 }

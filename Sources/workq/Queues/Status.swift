@@ -93,9 +93,9 @@ struct Status {
       try settings.queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
       let selection = try selectQueues(on: connection, console: console)
       DefaultQueueAdvice(settings, for: .status).report(near: connection, registry: selection.registry)
-      try UnfinishedConversion.report(in: selection.families, registry: selection.contents, on: &connection) {
-        console.warning($0)
-      }
+      let conversions = try UnfinishedConversion.find(
+        in: selection.families, registry: selection.contents, on: &connection)
+      for conversion in conversions { console.warning(conversion.message) }
       var reader = QueueStatusReader(
         families: selection.families, reportsAccessErrors: thresholds.hasThresholds || showsSummary)
       let snapshotsByFamily = try reader.readFamilies(on: &connection)

@@ -30,12 +30,4 @@ extension UnfinishedConversion {
     case .unidentified, .unreadable: nil
     }
   }
-
-  /// Passes the message about each conversion in some families to `warn`.
-  static func report(
-    in families: [QueueFamily], registry: RegistryContents?, on connection: inout Connection,
-    to warn: (String) -> Void
-  ) throws(AMQPError) {
-    for conversion in try find(in: families, registry: registry, on: &connection) { warn(conversion.message) }
-  }
 }

@@ -18,9 +18,9 @@ struct Failed {
       let selection = try settings.selectQueues(on: connection, console: console)
       DefaultQueueAdvice(settings, for: .failed).report(near: connection, registry: selection.registry)
       let families = selection.families.map { $0.filtered(byRoles: .work, .retry, .failed) }
-      try UnfinishedConversion.report(
-        in: families.map { $0.filtered(byRoles: .failed) }, registry: selection.contents, on: &connection
-      ) { console.warning($0) }
+      let conversions = try UnfinishedConversion.find(
+        in: families.map { $0.filtered(byRoles: .failed) }, registry: selection.contents, on: &connection)
+      for conversion in conversions { console.warning(conversion.message) }
       let search = try settings.findFailedTaskSources(
         in: families, on: &connection, console: console, subcommand: .failed)
       var list = TaskList(
@@ -80,11 +80,8 @@ struct Failed {
   ) throws -> Int {
     let member = source.snapshot.member
     var matchingCount = 0
-    var position = 0
     let options = source.browserOptions(for: .look())
-    let result = try browser.browse(options, on: &connection) { task in
-      position += 1
-      guard source.filter.includes(task.message) else { return }
+    let result = try TaskSearch(settings, browser: browser).look(options, on: &connection) { task, position in
       if !settings.listsTasks {
         summary.add(task, in: member)
       } else if output.isJSON {

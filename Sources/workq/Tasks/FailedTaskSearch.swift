@@ -3,12 +3,6 @@ internal import WorkQueue
 
 /// Where failed tasks may be, and where the search for them has looked.
 struct FailedTaskSearch {
-  /// The subcommands that read failed tasks, with their names on the command line.
-  enum Reader: String {
-    case failed
-    case retry
-  }
-
   var sources: [SearchedQueue] = []
   /// The work queues that exist, or have a related queue that does.
   var existingWorkQueues: [String] = []
@@ -32,7 +26,7 @@ extension Settings {
   /// - Throws: A failure if the name of the work queue seems to be misspelt, or is the name of a failed queue.
   func findFailedTaskSources(
     in families: [QueueFamily], on connection: inout Connection, console: Console,
-    subcommand: FailedTaskSearch.Reader
+    subcommand: DefaultQueueAdvice.Reader
   ) throws -> FailedTaskSearch {
     try queueFamily.warnIfFailedQueueIsMissing(on: connection, console: console)
     var reader = QueueStatusReader(families: families, reportsAccessErrors: true)
@@ -74,7 +68,7 @@ extension Settings {
   }
 
   private func missingQueueFailure(
-    _ queue: String, at location: String, subcommand: FailedTaskSearch.Reader
+    _ queue: String, at location: String, subcommand: DefaultQueueAdvice.Reader
   ) -> Failure {
     let failedQueue = RelatedQueueNames(of: queue).failedQueue
     guard let workQueue = RelatedQueueNames.workQueue(ofFailedQueue: queue) else {

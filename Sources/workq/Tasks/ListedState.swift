@@ -10,13 +10,12 @@ enum ListedState: String, CaseIterable {
   case parked
 
   init(_ role: QueueFamily.Role) {
-    self =
-      switch role {
-      case .work: .waiting
-      case .retry: .retry
-      case .delay: .delayed
-      case .failed: .parked
-      }
+    switch role {
+    case .work: self = .waiting
+    case .retry: self = .retry
+    case .delay: self = .delayed
+    case .failed: self = .parked
+    }
   }
 
   /// The name of the state in JSON, which is the key that counts it in `status --summary`.

@@ -50,11 +50,14 @@ struct Peek {
     var chosenCount = 0
     var rawBody: [UInt8]?
     var list = TaskList(printLine: bufferedConsole.print)
-    var readyCount = 0
-    var outcome = SearchOutcome()
-    var missingQueueError: AMQPError?
+    func flushOutput() {
+      list.flush()
+      bufferedConsole.flush()
+      if let rawBody { console.print(bytes: rawBody) }
+    }
+    let summary: QueueBrowser.Summary
     do throws(AMQPError) {
-      let summary = try search.look(options, on: &connection) { task, position in
+      summary = try search.look(options, on: &connection) { task, position in
         search.idSelection.recordShownTask(id: task.message.properties.messageID)
         chosenCount += 1
         guard chosenCount <= maxCount else { return }
@@ -69,20 +72,15 @@ struct Peek {
           PeekReport.lines(task, number: position).forEach(bufferedConsole.print)
         }
       }
-      readyCount = summary.initialReadyCount
-      outcome = summary.outcome(matchCount: chosenCount)
     } catch {
-      guard error.kind == .notFound else { throw error }
       // If the queue has vanished during the reading, the output is all that is left of its tasks.
-      missingQueueError = error
+      if error.kind == .notFound { flushOutput() }
+      throw error
     }
-    list.flush()
-    bufferedConsole.flush()
-    if let rawBody { console.print(bytes: rawBody) }
-    if let missingQueueError { throw missingQueueError }
+    flushOutput()
     if chosenCount >= maxCount { browser.didFindEnough(in: queue) }
     try search.checkForMissedTasks()
-    try outcome.checkIsConclusive(for: settings.filter)
+    try summary.outcome(matchCount: chosenCount).checkIsConclusive(for: settings.filter)
     if hasFilter { try reportUnmatchedFilter(search.idSelection, chosenCount: chosenCount, in: queue) }
     if peekSettings.isRaw {
       guard rawBody == nil else { return }
@@ -90,7 +88,7 @@ struct Peek {
     }
     if chosenCount == 0 { console.warning("no task waits in '\(queue)'") }
     // If fewer tasks than --count were shown, workers have taken the rest meanwhile, so the hint would not help.
-    let totalCount = hasFilter ? chosenCount : readyCount
+    let totalCount = hasFilter ? chosenCount : summary.initialReadyCount
     guard totalCount > maxCount, chosenCount >= maxCount else { return }
     let tasks = "\(NumberFormat.grouped(totalCount)) \(hasFilter ? "matching" : "waiting") tasks"
     console.warning("showed \(maxCount) of \(tasks) (for more, use --count)")

@@ -67,7 +67,12 @@ final class ReportingBrowser {
           + "causes are a delivery limit, a TTL, a maximum length or another client (see \(Self.manualSection))"
       )
     }
-    if summary.mayEndDelayEarly { warnOnceAboutDelays(in: queue) }
+    if summary.mayEndDelayEarly, queuesWithDelayWarning.insert(queue).inserted {
+      console.warning(
+        "tasks of '\(queue)' were read ten times or more, and the 21st reading starts a task early, so repeated "
+          + "readings can use up its attempts (to watch, use 'workq status --watch'; for a policy that prevents "
+          + "this, see \(Self.manualSection))")
+    }
     if summary.replacedCount > 0 {
       let note =
         "replaced \(NumberFormat.taskCount(summary.replacedCount)) with copies at the end of '\(queue)', "
@@ -91,15 +96,6 @@ final class ReportingBrowser {
 
   static func reportWait(for queue: String, to console: Console) {
     console.terminalNote("waiting for another command that reads '\(queue)'")
-  }
-
-  private func warnOnceAboutDelays(in queue: String) {
-    let isFirstWarning = queuesWithDelayWarning.insert(queue).inserted
-    guard isFirstWarning else { return }
-    console.warning(
-      "tasks of '\(queue)' were read ten times or more, and the 21st reading starts a task early, so repeated "
-        + "readings can use up its attempts (to watch, use 'workq status --watch'; for a policy that prevents "
-        + "this, see \(Self.manualSection))")
   }
 }
 

@@ -15,8 +15,7 @@ struct PublishWait {
 
   private var output: OutputSettings { settings.output }
   private var isBatch: Bool { settings.publish.input.isBatch }
-  private var timeout: Duration? { settings.publish.completionWait.timeout }
-  var deadline: Instant { timeout.map { startTime + $0 } ?? .never }
+  var deadline: Instant { settings.publish.completionWait.timeout.map { startTime + $0 } ?? .never }
 
   /// Creates the wait for the tasks of a queue, whose events go to `console` while the tasks are published, too.
   ///
