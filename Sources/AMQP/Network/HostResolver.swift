@@ -10,7 +10,7 @@ internal import SystemSupport
 /// reads the result only after it has seen that. `descriptor` only wakes the caller, because poll(2) orders no memory.
 ///
 /// Where `NameServices` needs it, a `GetentLookup` comes first, and the thread starts only if that finds no address.
-@safe final class HostResolver {
+@safe final class HostResolver: @unchecked Sendable {
   /// One address of a host, as socket(2) and connect(2) need it.
   struct Endpoint: Equatable, Sendable {
     let family: Int32
@@ -103,32 +103,14 @@ internal import SystemSupport
     let counter = csystem_event_counter()
     guard counter >= 0 else { return .failed }
     threadDescriptor = counter
-    let shared = unsafe Unmanaged.passRetained(self).toOpaque()
-    var thread = pthread_t()
-    let errorCode = unsafe pthread_create(
-      &thread, nil,
-      { shared in
-        unsafe shared.map {
-          unsafe Unmanaged<HostResolver>.fromOpaque($0).takeRetainedValue().runResolverThread()
-        }
-        return nil
-      }, shared)
-    guard errorCode == 0 else {
-      unsafe Unmanaged<HostResolver>.fromOpaque(shared).release()
-      // Old container engines refuse clone3(2), which creates threads, with EPERM (`HostTests`). The name is then
-      // resolved on this thread, which blocks until the name server responds.
-      if errorCode == EPERM { resolve(host, flags: 0) }
-      return .failed
-    }
-    pthread_detach(thread)
-    return .started
+    let startError = startDetachedThread { self.runResolverThread() }
+    // Old container engines refuse clone3(2), which creates threads, with EPERM (`HostTests`). The name is then resolved
+    // on this thread, which blocks until the name server responds.
+    if startError?.code == EPERM { resolve(host, flags: 0) }
+    return startError == nil ? .started : .failed
   }
 
   private func runResolverThread() {
-    // All signals are blocked here, so that the main thread handles them.
-    var all = sigset_t()
-    unsafe sigfillset(&all)
-    unsafe pthread_sigmask(SIG_BLOCK, &all, nil)
     resolve(host, flags: 0)
     isDone.store(true, ordering: .releasing)
     if let threadDescriptor { _ = unsafe write(threadDescriptor, [1 as UInt64], MemoryLayout<UInt64>.size) }

@@ -26,12 +26,6 @@ package final class FileThread {
     let value: Mutex<Value?> = Mutex(nil)
   }
 
-  private final class ThreadBody: Sendable {
-    let run: @Sendable () -> Void
-
-    init(_ run: @escaping @Sendable () -> Void) { self.run = run }
-  }
-
   private struct PendingJob {
     let path: FilePath
     /// Returns the call of the job's completion with its result; nil until the work is done.
@@ -88,11 +82,11 @@ package final class FileThread {
     let (job, pendingJob) = Self.makeJob(on: path, work, completion: completion)
     submit(on: path) { [mailbox, hasThread] in
       guard hasThread else { return job() }
-      let hasStarted = Self.startThread {
+      let startError = startDetachedThread {
         job()
         Self.increment(mailbox.resultCounter)
       }
-      if !hasStarted { job() }
+      if startError != nil { job() }
     } completion: { [self] in
       sideJobs.append(pendingJob)
     }
@@ -147,27 +141,7 @@ package final class FileThread {
   /// Starts the thread, and returns whether that has succeeded.
   private static func startThread(serving mailbox: Mailbox) -> Bool {
     guard mailbox.jobCounter >= 0, mailbox.resultCounter >= 0 else { return false }
-    return startThread { serve(mailbox) }
-  }
-
-  /// Starts a detached thread, and returns whether that has succeeded.
-  private static func startThread(_ run: @escaping @Sendable () -> Void) -> Bool {
-    // The thread inherits this mask, so that the main thread handles all signals.
-    var allSignals = sigset_t()
-    var previousMask = sigset_t()
-    unsafe sigfillset(&allSignals)
-    unsafe pthread_sigmask(SIG_SETMASK, &allSignals, &previousMask)
-    defer { unsafe pthread_sigmask(SIG_SETMASK, &previousMask, nil) }
-    var thread = pthread_t()
-    let body = unsafe Unmanaged.passRetained(ThreadBody(run))
-    let errorNumber = unsafe pthread_create(
-      &thread, nil,
-      { shared in
-        unsafe shared.map { unsafe Unmanaged<ThreadBody>.fromOpaque($0).takeRetainedValue().run() }
-        return nil
-      }, body.toOpaque())
-    if errorNumber == 0 { pthread_detach(thread) } else { unsafe body.release() }
-    return errorNumber == 0
+    return startDetachedThread { serve(mailbox) } == nil
   }
 
   private static func serve(_ mailbox: Mailbox) {
