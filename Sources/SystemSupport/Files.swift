@@ -1,7 +1,7 @@
 internal import CSystem
 internal import Glibc
 
-/// System calls for directories, for pipes, and for unnamed files, which leave nothing behind when they are closed.
+/// System calls for files and directories, for pipes, and for unnamed files, which leave nothing behind when they are closed.
 package enum Files {
   /// The number of descriptors that `raiseDescriptorLimit(toHold:)` allows for the rest of the process.
   private static let spareDescriptorCount: Int = 64
@@ -20,12 +20,13 @@ package enum Files {
     return file
   }
 
-  /// Writes all of `bytes` at `offset` with pwrite(2), which does not move the file's own offset.
-  package static func write(_ bytes: [UInt8], to file: Int32, at offset: Int) throws(SystemError) {
+  /// Writes all of `bytes`; with an `offset`, this uses pwrite(2), which does not move the file's own offset.
+  package static func write(_ bytes: [UInt8], to file: Int32, at offset: Int? = nil) throws(SystemError) {
     var written = 0
     while written < bytes.count {
-      let count = unsafe bytes[written...].withUnsafeBytes {
-        unsafe pwrite(file, $0.baseAddress, $0.count, offset + written)
+      let count = unsafe bytes[written...].withUnsafeBytes { unwritten in
+        guard let offset else { return unsafe Glibc.write(file, unwritten.baseAddress, unwritten.count) }
+        return unsafe pwrite(file, unwritten.baseAddress, unwritten.count, offset + written)
       }
       if count < 0 && errno == EINTR { continue }
       guard count >= 0 else { throw SystemError(code: errno) }
@@ -61,10 +62,9 @@ package enum Files {
       file = unsafe open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
       if file >= 0 { unsafe unlink(path) }
     }
-    if file >= 0 { return file }
-    let memoryFile = unsafe csystem_memory_file("workq output")
-    guard memoryFile >= 0 else { throw SystemError(code: errno) }
-    return memoryFile
+    if file < 0 { file = unsafe csystem_memory_file("workq output") }
+    guard file >= 0 else { throw SystemError(code: errno) }
+    return file
   }
 
   /// Reads up to `count` bytes with one read(2).
@@ -78,6 +78,21 @@ package enum Files {
       } while readCount < 0 && errno == EINTR
       return unsafe Array(buffer[..<max(readCount, 0)])
     }
+  }
+
+  /// Returns the bits `S_IFMT` of a file's mode; nil if stat(2) fails.
+  package static func fileType(at path: FilePath) -> UInt32? {
+    var status = stat()
+    guard unsafe stat(path.cString, &status) == 0 else { return nil }
+    return status.st_mode & S_IFMT
+  }
+
+  /// Returns the first bytes of a file; nil if the file cannot be opened.
+  package static func readBeginning(of path: [CChar], maxCount: Int) -> [UInt8]? {
+    let file = unsafe open(path, O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { return nil }
+    defer { close(file) }
+    return read(maxCount, from: file)
   }
 
   /// Returns the names in a directory, in no particular order.

@@ -14,10 +14,8 @@ enum NameServices {
   /// Whether this program is static, and the machine may look host names up in another way than "files dns".
   static var needsGetent: Bool {
     guard csystem_is_static() else { return false }
-    let file = unsafe open("/etc/nsswitch.conf", O_RDONLY | O_CLOEXEC)
-    guard file >= 0 else { return false }
-    defer { close(file) }
-    return hasOtherSources(String(decoding: Files.read(maxFileSize, from: file), as: UTF8.self))
+    let configuration = Files.readBeginning(of: FilePath("/etc/nsswitch.conf").cString, maxCount: maxFileSize)
+    return hasOtherSources(String(decoding: configuration ?? [], as: UTF8.self))
   }
 
   /// Returns whether an nsswitch.conf has other words for host names; glibc 2.36 has no comments within a line.

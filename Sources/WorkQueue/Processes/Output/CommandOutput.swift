@@ -34,16 +34,6 @@ final class CommandOutput {
     var forwardedByteCount: Int = 0
     /// Whether workq's own output was not writable at the last attempt to forward this source.
     var isBlocked: Bool = false
-
-    /// Moves what is readable into `buffer`, up to a number of bytes.
-    func readIntoBuffer(upTo maxCount: Int = CommandOutput.maxBytesPerTurn) {
-      guard let buffer else { return }
-      for _ in 0..<maxCount / CommandOutput.readSize {
-        let bytes = Files.read(CommandOutput.readSize, from: ends.read)
-        buffer.append(bytes)
-        if bytes.count < CommandOutput.readSize { return }
-      }
-    }
   }
 
   /// The limit for output that is published as a message, in bytes; a task with a larger output is parked.
@@ -191,10 +181,13 @@ final class CommandOutput {
 
   /// Reads a bounded part of what the command has written, and buffers or forwards it.
   func readAvailable(into sink: Sink) {
-    if let file { return read(into: file, upTo: Self.maxBytesPerTurn) }
+    guard file == nil else {
+      for source in sources { collect(source, upTo: Self.maxBytesPerTurn) }
+      return
+    }
     for index in sources.indices.reversed() {
       if sources[index].buffer != nil {
-        sources[index].readIntoBuffer()
+        collect(sources[index], upTo: Self.maxBytesPerTurn)
       } else {
         var byteBudget = Self.maxBytesPerTurn
         _ = forward(sourceAt: index, byteBudget: &byteBudget, into: sink)
@@ -202,15 +195,14 @@ final class CommandOutput {
     }
   }
 
-  /// Moves what is readable to the file, up to a number of bytes for each channel; a captured stdout is also buffered.
-  private func read(into file: OutputFile, upTo maxCount: Int) {
-    for source in sources {
-      for _ in 0..<maxCount / Self.readSize {
-        let bytes = Files.read(Self.readSize, from: source.ends.read)
-        file.append(bytes)
-        if let buffer = source.buffer { buffer.append(bytes) } else { stderrRecorder.append(bytes) }
-        if bytes.count < Self.readSize { break }
-      }
+  /// Moves up to a number of readable bytes of a channel to the file and to the channel's buffer, if there is either.
+  private func collect(_ source: Source, upTo maxCount: Int) {
+    guard file != nil || source.buffer != nil else { return }
+    for _ in 0..<maxCount / Self.readSize {
+      let bytes = Files.read(Self.readSize, from: source.ends.read)
+      file?.append(bytes)
+      if let buffer = source.buffer { buffer.append(bytes) } else { stderrRecorder.append(bytes) }
+      if bytes.count < Self.readSize { return }
     }
   }
 
@@ -219,12 +211,8 @@ final class CommandOutput {
   /// Moves what the command has left in its pipes into the buffers or the file; later output is not collected.
   func finishCollecting() {
     guard !isCollectionFinished else { return }
-    if let file {
-      read(into: file, upTo: Self.maxPipeCapacity)
-      file.close()
-    } else {
-      for source in sources { source.readIntoBuffer(upTo: Self.maxPipeCapacity) }
-    }
+    for source in sources { collect(source, upTo: Self.maxPipeCapacity) }
+    file?.close()
     isCollectionFinished = true
   }
 
@@ -303,12 +291,8 @@ final class CommandOutput {
     while byteBudget > 0 {
       sources[index].isBlocked = isWrittenAtOnce && !SystemSupport.isReady(stream.rawValue, for: POLLOUT)
       if sources[index].isBlocked { return .incomplete }
-      let bytes =
-        if let buffer = sources[index].buffer {
-          buffer.contents(from: offset, maxCount: chunkSize)
-        } else {
-          Files.read(chunkSize, from: readEnd)
-        }
+      let bufferedBytes: [UInt8]? = sources[index].buffer?.contents(from: offset, maxCount: chunkSize)
+      let bytes = bufferedBytes ?? Files.read(chunkSize, from: readEnd)
       guard !bytes.isEmpty else { return .complete }
       if stream == .stderr || mode == .passthrough { stderrRecorder.append(bytes) }
       byteBudget -= bytes.count

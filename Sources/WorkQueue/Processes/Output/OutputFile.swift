@@ -91,12 +91,12 @@ final class OutputFile {
     let bytes = exchange(&buffer, with: [])
     let startTime = Instant.now
     thread.submit(on: path) { [descriptor] in
-      Self.write(bytes, to: descriptor)
-    } completion: { [self] error in
+      Result { () throws(SystemError) in try Files.write(bytes, to: descriptor) }
+    } completion: { [self] result in
       if let fullSince, thread.lastStallEndTime >= startTime { blockedDuration += .now - fullSince }
       unwrittenCount -= bytes.count
       fullSince = isFull ? .now : nil
-      if let error { record(error) }
+      if case .failure(let error) = result { record(error) }
       writeBuffer()
     }
   }
@@ -119,18 +119,5 @@ final class OutputFile {
     guard directory >= 0 else { return [EACCES, ENOENT].contains(errno) ? nil : SystemError(code: errno) }
     defer { Glibc.close(directory) }
     return sync(directory)
-  }
-
-  private static func write(_ bytes: [UInt8], to descriptor: Int32) -> SystemError? {
-    var unwritten = bytes[...]
-    while !unwritten.isEmpty {
-      let count = unsafe unwritten.withUnsafeBytes {
-        unsafe Glibc.write(descriptor, $0.baseAddress, $0.count)
-      }
-      if count < 0 && errno == EINTR { continue }
-      guard count >= 0 else { return SystemError(code: errno) }
-      unwritten = unwritten.dropFirst(count)
-    }
-    return nil
   }
 }
