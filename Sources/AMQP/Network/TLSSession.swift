@@ -316,8 +316,7 @@ extension FilePath {
   /// Throws `badFile` if this process may not read the file.
   fileprivate func checkReadable() throws(AMQPError) {
     guard unsafe access(cString, R_OK) != 0 else { return }
-    throw AMQPError(
-      .badFile, operation: "connect",
-      detail: "cannot read '\(self)': \(unsafe String(cString: strerror(errno)))")
+    let cause = SystemError(code: errno)
+    throw AMQPError(.badFile, operation: "connect", detail: "cannot read '\(self)': \(cause.description)")
   }
 }

@@ -16,7 +16,7 @@ struct Transport: ~Copyable {
   /// The attempt to connect, or nil once the connection is open.
   private var dialer: Dialer?
   /// The connected socket, which is invalid and not used until `isOpen`.
-  private var socket: Int32
+  private var socket: Int32 = -1
   /// The address that has accepted the connection, or nil until the connection is open.
   private(set) var endpoint: HostResolver.Endpoint?
   private let tls: TLSSession?
@@ -28,18 +28,12 @@ struct Transport: ~Copyable {
   /// - Throws: `badFile` or `tls`.
   init(to address: Address, by deadline: Instant) throws(AMQPError) {
     // TLS is set up first, so that an unusable file is reported before a connection is attempted.
-    if let settings = address.tls {
-      tls = try TLSSession(for: address, settings: settings)
-    } else {
-      tls = nil
-    }
+    tls = if let settings = address.tls { try TLSSession(for: address, settings: settings) } else { nil }
     dialer = Dialer(to: address, tls: tls, by: deadline)
-    socket = -1
   }
 
   /// Takes ownership of a connected non-blocking socket.
   init(descriptor: Int32, tls: TLSSession? = nil) {
-    dialer = nil
     socket = descriptor
     self.tls = tls
   }

@@ -131,8 +131,7 @@ final class CommandSupervisor<Member: CommandRun> {
 
   /// Stops the first matching command, because its task was cancelled.
   func cancel(where predicate: (Member) -> Bool) {
-    guard let run = live.first(where: predicate) else { return }
-    stop(run, result: .cancelled)
+    if let run = live.first(where: predicate) { stop(run, result: .cancelled) }
   }
 
   /// Stops all commands, because their tasks are requeued.

@@ -19,10 +19,8 @@ final class ForegroundCommand {
   func reapIfExited() -> Int32? {
     var status: Int32 = 0
     guard unsafe waitpid(pid, &status, WNOHANG) == pid else { return nil }
-    switch WaitStatus(status) {
-    case .exited(let exitStatus): return exitStatus
-    case .signalled(let signal): return WaitStatus.shellSignalOffset + signal
-    }
+    let waitStatus = WaitStatus(rawValue: status)
+    return waitStatus.signal.map { WaitStatus.shellSignalOffset + $0 } ?? waitStatus.exitStatus
   }
 
   /// Sends the command a signal that workq has received, unless the terminal has sent it to the whole process group.

@@ -48,10 +48,8 @@ package enum RunResult: Error, Equatable {
 
   /// Decodes the status from wait(2).
   init(waitStatus: Int32) {
-    switch WaitStatus(waitStatus) {
-    case .exited(let status): self = .exited(status)
-    case .signalled(let signal): self = .signalled(signal)
-    }
+    let status = WaitStatus(rawValue: waitStatus)
+    self = if let signal = status.signal { .signalled(signal) } else { .exited(status.exitStatus) }
   }
 
   /// Whether the result does not show if the command works, because workq has stopped the command or could not run it.

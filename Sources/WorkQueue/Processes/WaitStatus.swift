@@ -1,14 +1,12 @@
 /// How a process has ended, decoded from the status of wait(2), whose C macros Swift cannot call.
-enum WaitStatus {
-  case exited(Int32)
-  case signalled(Int32)
-
+struct WaitStatus {
   /// A shell reports a command that a signal has killed by an exit status of this number plus the signal's number.
   static let shellSignalOffset: Int32 = 128
 
-  init(_ status: Int32) {
-    let signal = status & 0x7f  // WTERMSIG
-    let exitStatus = (status >> 8) & 0xff  // WEXITSTATUS
-    self = signal == 0 ? .exited(exitStatus) : .signalled(signal)
-  }
+  let rawValue: Int32
+
+  /// The signal that has killed the process (`WTERMSIG`), or nil if the process has exited.
+  var signal: Int32? { rawValue & 0x7f == 0 ? nil : rawValue & 0x7f }
+  /// The exit status (`WEXITSTATUS`), which is meaningful only without a `signal`.
+  var exitStatus: Int32 { (rawValue >> 8) & 0xff }
 }

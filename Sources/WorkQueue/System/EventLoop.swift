@@ -44,12 +44,11 @@ struct EventLoop {
   /// Waits until a watched descriptor is ready or `deadline` passes, and updates `readyDescriptors`.
   mutating func wait(until deadline: Instant) {
     let count = nfds_t(pollEntries.count)
-    while true {
-      let result = unsafe poll(&pollEntries, count, deadline.pollTimeoutMilliseconds)
-      // A signal interrupts poll(2), and its handler makes a descriptor ready, which the next poll(2) reports.
-      let wasInterrupted = result < 0 && errno == EINTR
-      if !wasInterrupted { break }
-    }
+    var result: Int32
+    // A signal interrupts poll(2), and its handler makes a descriptor ready, which the next poll(2) reports.
+    repeat {
+      result = unsafe poll(&pollEntries, count, deadline.pollTimeoutMilliseconds)
+    } while result < 0 && errno == EINTR
     readyDescriptors.removeAll()
     for entry in pollEntries where entry.revents != 0 { readyDescriptors.insert(entry.fd) }
     if let group, group.isReady(in: readyDescriptors) { group.forEachReady { readyDescriptors.insert($0) } }

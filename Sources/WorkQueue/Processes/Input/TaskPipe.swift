@@ -27,13 +27,12 @@ final class TaskPipe {
     close()
   }
 
-  private var isOpen: Bool { writeEnd != nil }
   /// Whether the buffer has bytes that have not been written to the pipe.
   var hasUnsent: Bool { writeOffset < buffer.count }
 
   /// Whether another task may be appended, which it may not while the buffer is full or only partly written.
   var hasSpace: Bool {
-    isOpen && !hasNoReader && writeOffset == 0 && buffer.count < Self.bufferTargetSize
+    writeEnd != nil && !hasNoReader && writeOffset == 0 && buffer.count < Self.bufferTargetSize
   }
 
   /// The number of bytes that the command has read.
@@ -89,7 +88,6 @@ final class TaskPipe {
 
   /// Closes the write end, so that the command gets an end of file after the bytes that are in the pipe.
   func close() {
-    guard let descriptor = writeEnd.take() else { return }
-    _ = Glibc.close(descriptor)
+    if let descriptor = writeEnd.take() { _ = Glibc.close(descriptor) }
   }
 }
