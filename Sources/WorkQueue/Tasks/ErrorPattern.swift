@@ -1,3 +1,5 @@
+internal import SystemSupport
+
 /// Reduces an error line to what it has in common with the other errors of the same cause.
 ///
 /// The pattern has an ellipsis in place of the task's own text, a timestamp, a number with a unit, and a number or
@@ -105,23 +107,24 @@ package struct ErrorPattern {
 
   /// Finds each chain of numbers, such as 12, 1.5, 10.0.0.1:5432 or 2027-01-09T15:15:13,123, and marks what varies in it.
   private mutating func markNumbers() {
-    var start: Int = end(from: 0) { !$0.isDigit }
+    var start: Int = end(from: 0) { !$0.isASCIIDigit }
     while start < line.count {
       var chainEnd: Int = start
       var digitCount: Int = 0
       var joints: [UInt8] = []
       while true {
-        let digits: Range<Int> = chainEnd..<end(from: chainEnd, while: \.isDigit)
+        let digits: Range<Int> = chainEnd..<end(from: chainEnd, while: \.isASCIIDigit)
         if digits.count > Self.maxCodeLength { mark(digits) }
         digitCount += digits.count
         chainEnd = digits.upperBound
-        guard chainEnd + 1 < line.count, line[chainEnd + 1].isDigit, "-/:.,T+".utf8.contains(line[chainEnd])
+        guard chainEnd + 1 < line.count, line[chainEnd + 1].isASCIIDigit,
+          "-/:.,T+".utf8.contains(line[chainEnd])
         else { break }
         joints.append(line[chainEnd])
         chainEnd += 1
       }
       markChain(start..<chainEnd, digitCount: digitCount, joints: joints)
-      start = end(from: chainEnd) { !$0.isDigit }
+      start = end(from: chainEnd) { !$0.isASCIIDigit }
     }
   }
 
@@ -155,7 +158,7 @@ package struct ErrorPattern {
     for _ in 1...Self.maxDateWordCount {
       guard let last = line[..<start].lastIndex(where: { !" ,./".utf8.contains($0) }) else { break }
       let word: Range<Int> = (line[...last].lastIndex { !$0.isAlphanumeric }.map { $0 + 1 } ?? 0)..<last + 1
-      let isDayOrYear: Bool = [1, 2, 4].contains(word.count) && line[word].allSatisfy(\.isDigit)
+      let isDayOrYear: Bool = [1, 2, 4].contains(word.count) && line[word].allSatisfy(\.isASCIIDigit)
       guard isDayOrYear || (word.count == 3 && Self.calendarNames.contains(lowercasedText(word))) else {
         break
       }
@@ -200,9 +203,8 @@ package struct ErrorPattern {
 }
 
 extension UInt8 {
-  var isDigit: Bool { self >= UInt8(ascii: "0") && self <= UInt8(ascii: "9") }
   fileprivate var isLetter: Bool { lowercased >= UInt8(ascii: "a") && lowercased <= UInt8(ascii: "z") }
-  fileprivate var isAlphanumeric: Bool { isDigit || isLetter }
-  fileprivate var isHexDigit: Bool { isDigit || (isLetter && lowercased <= UInt8(ascii: "f")) }
+  fileprivate var isAlphanumeric: Bool { isASCIIDigit || isLetter }
+  fileprivate var isHexDigit: Bool { isASCIIDigit || (isLetter && lowercased <= UInt8(ascii: "f")) }
   private var lowercased: UInt8 { self | 0x20 }
 }

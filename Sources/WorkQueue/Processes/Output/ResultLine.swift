@@ -135,7 +135,7 @@ extension ResultLine {
 
   private static func parseNumber(_ digits: ArraySlice<UInt8>) -> Int? {
     // The digits are checked first, because `Int.init` would also accept a sign.
-    guard digits.allSatisfy(\.isDigit) else { return nil }
+    guard digits.allSatisfy(\.isASCIIDigit) else { return nil }
     return Int(String(decoding: digits, as: UTF8.self))
   }
 
