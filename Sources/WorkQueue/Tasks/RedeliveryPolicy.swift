@@ -10,7 +10,8 @@ internal import SystemSupport
 /// The remedy for both is to *replace* the task: a copy goes to the tail of the queue, and its confirm lets the worker ack
 /// the original. The copy is not redelivered, and has a delivery count of zero. Its header has the *recorded starts*, the
 /// number of crashes that count against the task if the copy is redelivered. So a poison message of a quorum queue crashes
-/// three workers as the original, and five as the copies with one to five recorded starts.
+/// three workers as the original, and five as the copies with one to five recorded starts. A copy has no user ID, and its
+/// TTL begins again.
 ///
 /// 1. **Parking.** A redelivered task with five recorded starts is parked in the failed queue instead of run.
 /// 2. **Suspects.** A task with a delivery count of three or more is a *suspect*, and so is a redelivered task with a

@@ -13,6 +13,10 @@ internal import SystemSupport
 /// | 4.0 to 4.2 | towards the default limit | few commits, which the channel need not buffer | no `basic.get` beside ready tasks |
 /// | from 4.3 on, and other brokers | never | plain acks | `basic.get` |
 ///
+/// Finished tasks can still return to the queue in these cases. Up to RabbitMQ 4.2, the broker stalls while a worker with
+/// `--also` and more than 32 tasks exits. On 4.0 to 4.2, it stalls while a worker exits that is paused, drops many tasks, or
+/// has `--count` and a prefetch far above its jobs; or a worker is killed in the 1.5 seconds between two commits.
+///
 /// `WorkerExitTests` shows that an exit spares a waiting task, and `StalledExitTests` that the acks outlast a stall.
 struct ExitAckStrategy: Equatable {
   /// The number of commits that a channel never buffers; one command is left for a commit that has both acks and nacks.

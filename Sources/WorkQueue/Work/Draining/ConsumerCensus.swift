@@ -7,6 +7,10 @@ internal import AMQP
 /// 1. If the drain has never counted another consumer, nobody else can have run its retries.
 /// 2. If the drain was alone when it lost its connection, any other consumer is taken for that of the old connection. The
 ///    broker keeps that consumer, and its tasks, until it has missed the heartbeats, as after a change of the network.
+///
+/// The census misses an old connection to a classic queue that was waiting for its `--rate` or for another queue, and a
+/// worker that has come since the last count before a lost connection. Nor does it notice that `retry --now` has given
+/// one of the drain's retries to another worker.
 struct ConsumerCensus {
   enum Company {
     case nobody
