@@ -133,7 +133,7 @@ struct Pause {
     case .markerUnavailable(let error):
       console.alwaysWarn(
         "\(error.fullDescription); workers that start or reconnect during the pause may run tasks (if a node is "
-          + "down, see 'Use a cluster' in docs/recipes.md)")
+          + "down, see 'A dead node' in docs/clusters.md)")
     case .mayHaveLapsed:
       console.alwaysWarn(
         "could not renew the pause of \(Quoted.names(queues)) for \(PauseController.leaseDuration.formatted), "

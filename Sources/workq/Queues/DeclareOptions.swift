@@ -123,8 +123,8 @@ extension Declare {
         .value(
           "max-length", valueName: "n", common: true, summary: "Maximum number of waiting tasks",
           details: """
-            A quorum queue can exceed it by a few hundred. With 0, no task can wait. For no limit, leave the \
-            option out.
+            A quorum queue can exceed it by a few hundred; a classic queue is exact. With 0, no task can wait. \
+            For no limit, leave the option out.
             """,
           apply: setIntegerArgument("x-max-length")),
         .value(
@@ -151,7 +151,7 @@ extension Declare {
         .value(
           "expires", valueName: "duration",
           summary: "Delete the queue, with its tasks, when unused for this long",
-          details: "Beware that a quorum queue also counts as unused while its workers are paused.",
+          details: "See WHEN TASKS ARE LOST in workq-queues(7).",
           apply: setDurationArgument("x-expires")),
         .optionalValue(
           "dead-letter", valueName: "queue", acceptsNextWord: { $0.utf8.first != UInt8(ascii: "-") },

@@ -193,8 +193,8 @@ extension Wait {
         """,
       description: """
         workq returns when it counts no task of the queues as waiting, running or scheduled for retry, whoever has \
-        published it. The exit code is 0, or 1 if any task is parked. It is 75 if workq finds that it cannot count \
-        the tasks.
+        published it.
+        The exit code is 0, or 1 if any task is parked. It is 75 if workq finds that it cannot count the tasks.
         To wait for delayed tasks, too, add --delay all. No count shows a retry that the broker hides, as it does if \
         the work queue is full, or that it delays (--retry-by broker), so `wait` can exit with 0 before such a retry. \
         `workq publish --wait` has none of these limits.
@@ -214,9 +214,8 @@ extension Wait {
         .flag(
           "force", short: "f", common: true, summary: "Ignore readers and silent consumers",
           details: """
-            A reader is a command such as `peek`, which holds tasks for a while. Silent consumers are usually other \
-            programs, whose running tasks workq cannot see. With this option, \
-            `wait` also ignores the retries that it cannot count, because their queues are unknown, or because \
+            These are commands such as `peek`, and other programs, whose running tasks workq cannot see. \
+            `wait` then also ignores the retries that it cannot count, because their queues are unknown, or because \
             RabbitMQ hides them after a restart, and the tasks of an interrupted `declare --recreate`.
             """
         ) { $0.wait.ignoresDoubts = true },

@@ -194,7 +194,7 @@ extension Work {
           "max-time", valueName: "duration", summary: "Take no more tasks after this time",
           details: """
             The worker finishes running tasks and exits. While the broker is low on memory or disk space, the worker \
-            can exit late, so that a quorum queue does not drop a task; see CRON in workq-service(7).
+            can exit late, so that a quorum queue does not drop a task; see `docs/rabbitmq.md`.
             """,
           apply: OptionValue.duration { $0.work.worker.limits.maxTime = $1 }),
         .value(
