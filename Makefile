@@ -148,7 +148,7 @@ simulate: deps-build ## test random faults in a simulation for a minute (SECONDS
 	@.build/simulation/release/simulate $(if $(SEED),seed $(SEED),$(if $(SHORTEN),shorten $(SHORTEN),$(or $(SECONDS),60)))
 
 test-unit: export WORKQ_UNITS = 1
-test-unit: build-tests ## run the tests that need no broker
+test-unit: deps-test build-tests ## run the tests that need no broker
 	$(SWIFTPM) test --skip-build $(TEST_FLAGS)
 
 test-one: build-tests ## run only the tests whose suite or name matches NAME, with a broker
