@@ -10,8 +10,9 @@ import Testing
 
   @Test(.long) func `the examples of the README print what they show, after make broker`() throws {
     let readme = try String(contentsOfFile: "\(TestEnvironment.repository)/README.md", encoding: .utf8)
-    // The first block is an overview, which `ExampleTests` runs.
-    let blocks = readme.matches(of: #/(?s)\n```sh\n(.*?)\n```/#).dropFirst().map { String($0.1) }
+    // `ExampleTests` and `ReadmeScriptTests` run the two blocks that show no output.
+    let sessions = readme.replacing(#/(?s)<!-- (?:overview|script) -->\n```sh\n.*?\n```/#, with: "")
+    let blocks = sessions.matches(of: #/(?s)\n```sh\n(.*?)\n```/#).map { String($0.1) }
     try #require(blocks.count > 2)
     try #require(blocks[0].hasPrefix("make demo "))
     let home = try ScratchDirectory()

@@ -50,7 +50,7 @@ import Testing
     for file in [
       "bin/workq", "share/bash-completion/completions/workq", "share/zsh/site-functions/_workq",
       "share/fish/vendor_completions.d/workq.fish", "share/man/man1/workq.1",
-      "share/man/man7/workq-tutorial.7", "lib/systemd/system/workq@.service",
+      "share/man/man7/workq-queues.7", "lib/systemd/system/workq@.service",
       "share/doc/workq/docs/recipes.md", "share/doc/workq/CHANGELOG.md",
     ] {
       #expect(installed.contains("opt/w q/\(file)"), "\(installed)")

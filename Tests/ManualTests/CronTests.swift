@@ -56,18 +56,6 @@ import Testing
     #expect(files.count { $0.hasSuffix(".tasks2") } == jobs.count, "\(files)")
   }
 
-  @Test func `the README's line publishes a task, and prints nothing`() throws {
-    let crontab = try Crontab(#require(Example.shown(marked: "one job").first))
-    let job = try #require(crontab.jobs.first)
-    let host = try VirtualHost.take()
-    try #require(crontab.settings["WORKQ_URL"] != nil)
-    let result = try crontab.program(job, home: "/", broker: host.url).succeed()
-    #expect(result.output + result.error == "")
-    let status = try Program.workq("declare", "--url", host.url, "reports").succeed()
-    #expect(status.output == "reports: 1 waiting, 0 consumers\n")
-    try host.giveBack()
-  }
-
   @Test func `the morning job of workq-service(7) prints a parked task for cron to mail`() throws {
     let crontab = try #require(Crontab.all.first { $0.place.hasPrefix("workq-service.7:") })
     let job = try #require(crontab.jobs.first { $0.hasPrefix("workq failed ") })

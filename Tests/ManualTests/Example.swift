@@ -5,8 +5,9 @@ import Testing
 /// An example in the manual, README.md or docs that is marked to be run as a shell session.
 ///
 /// The mark is the comment `.\" run` before `.Bd` in a page, and `<!-- run -->` before a fence in Markdown.
-/// Commands after the word "run" run first, and are not shown. In the example, `$ ` starts a command and `> `
-/// continues it. Other lines are the command's output, where "..." matches any text. An example without
+/// In a page, commands after the word "run" run first; in Markdown, a name there chooses one of the `Preparations`.
+/// In the example, `$ ` starts a command and `> ` continues it.
+/// Other lines are the command's output, where "..." matches any text. An example without
 /// `$ ` is a script, and a fence that follows at once has its output.
 struct Example: CustomTestStringConvertible, Sendable {
   struct Step: Sendable {
@@ -34,7 +35,7 @@ struct Example: CustomTestStringConvertible, Sendable {
   static let inMarkdown = examples.filter { $0.place.contains(".md:") }
   /// The lines of README.md and the pages below docs, by their paths.
   ///
-  /// docs/manual.md has the examples of the man pages.
+  /// docs/manual.md is left out, because it is made from the man pages.
   static let markdown: [(name: String, lines: [String])] = {
     let root = TestEnvironment.repository
     let pages = TestEnvironment.fileNames(in: "\(root)/docs")
@@ -45,7 +46,9 @@ struct Example: CustomTestStringConvertible, Sendable {
       }
   }()
   private static let examples = shown(marked: "run").map { block in
-    Example(place: block.place, preparation: block.note, steps: steps(of: block))
+    // An unknown name runs as a command, and so fails the example.
+    let preparation = Preparations.byName[block.note.trimmingCharacters(in: .whitespaces)] ?? block.note
+    return Example(place: block.place, preparation: preparation, steps: steps(of: block))
   }
 
   /// The block after a mark.

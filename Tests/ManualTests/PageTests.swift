@@ -14,8 +14,8 @@ import Testing
     return Set(options.flatMap(\.names))
   }
 
-  @Test func `man pages exist for the program, every subcommand, and four topics`() {
-    let others = ["json", "queues", "service", "tutorial"].map { "workq-\($0).7" }
+  @Test func `man pages exist for the program, every subcommand, and three topics`() {
+    let others = ["json", "queues", "service"].map { "workq-\($0).7" }
     #expect(Set(ManualPage.all.map(\.name)) == Set(GeneratedPage.all.map { "\($0.name).1" } + others))
   }
 

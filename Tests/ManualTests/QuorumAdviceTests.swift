@@ -4,7 +4,7 @@ import Testing
 
 /// Tests that what people copy from the docs gives them safe queues, and keeps the tasks in them.
 @Suite(.live) struct QuorumAdviceTests {
-  @Test(arguments: ["cron", "one job", "nightly", "settings"])
+  @Test(arguments: ["cron", "nightly", "settings"])
   func `crontabs and services leave the type of missing queues to workq`(mark: String) throws {
     let block = try #require(Example.shown(marked: mark).first)
     #expect(!block.lines.joined().contains("WORKQ_QUEUE_TYPE"))
