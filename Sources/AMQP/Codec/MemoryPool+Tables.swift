@@ -71,36 +71,66 @@ extension MemoryPool {
   }
 
   private mutating func field(_ value: FieldValue) -> amqp_field_value_t {
+    var field = unsafe amqp_field_value_t()
+    let kind: amqp_field_value_kind_t
     switch value {
-    case .boolean(let content): unsafe Self.field(AMQP_FIELD_KIND_BOOLEAN, .init(boolean: content ? 1 : 0))
-    case .int8(let content): unsafe Self.field(AMQP_FIELD_KIND_I8, .init(i8: content))
-    case .uint8(let content): unsafe Self.field(AMQP_FIELD_KIND_U8, .init(u8: content))
-    case .int16(let content): unsafe Self.field(AMQP_FIELD_KIND_I16, .init(i16: content))
-    case .uint16(let content): unsafe Self.field(AMQP_FIELD_KIND_U16, .init(u16: content))
-    case .int32(let content): unsafe Self.field(AMQP_FIELD_KIND_I32, .init(i32: content))
-    case .uint32(let content): unsafe Self.field(AMQP_FIELD_KIND_U32, .init(u32: content))
-    case .int64(let content): unsafe Self.field(AMQP_FIELD_KIND_I64, .init(i64: content))
-    case .uint64(let content): unsafe Self.field(AMQP_FIELD_KIND_U64, .init(u64: content))
-    case .float(let content): unsafe Self.field(AMQP_FIELD_KIND_F32, .init(f32: content))
-    case .double(let content): unsafe Self.field(AMQP_FIELD_KIND_F64, .init(f64: content))
+    case .boolean(let content):
+      kind = AMQP_FIELD_KIND_BOOLEAN
+      unsafe field.value.boolean = content ? 1 : 0
+    case .int8(let content):
+      kind = AMQP_FIELD_KIND_I8
+      unsafe field.value.i8 = content
+    case .uint8(let content):
+      kind = AMQP_FIELD_KIND_U8
+      unsafe field.value.u8 = content
+    case .int16(let content):
+      kind = AMQP_FIELD_KIND_I16
+      unsafe field.value.i16 = content
+    case .uint16(let content):
+      kind = AMQP_FIELD_KIND_U16
+      unsafe field.value.u16 = content
+    case .int32(let content):
+      kind = AMQP_FIELD_KIND_I32
+      unsafe field.value.i32 = content
+    case .uint32(let content):
+      kind = AMQP_FIELD_KIND_U32
+      unsafe field.value.u32 = content
+    case .int64(let content):
+      kind = AMQP_FIELD_KIND_I64
+      unsafe field.value.i64 = content
+    case .uint64(let content):
+      kind = AMQP_FIELD_KIND_U64
+      unsafe field.value.u64 = content
+    case .float(let content):
+      kind = AMQP_FIELD_KIND_F32
+      unsafe field.value.f32 = content
+    case .double(let content):
+      kind = AMQP_FIELD_KIND_F64
+      unsafe field.value.f64 = content
     case .decimal(let scale, let content):
-      unsafe Self.field(
-        AMQP_FIELD_KIND_DECIMAL,
-        .init(decimal: amqp_decimal_t(decimals: scale, value: UInt32(bitPattern: content))))
-    case .text(let content): unsafe Self.field(AMQP_FIELD_KIND_UTF8, .init(bytes: bytes(content)))
-    case .octets(let content): unsafe Self.field(AMQP_FIELD_KIND_UTF8, .init(bytes: bytes(content)))
-    case .bytes(let content): unsafe Self.field(AMQP_FIELD_KIND_BYTES, .init(bytes: bytes(content)))
-    case .array(let content): unsafe Self.field(AMQP_FIELD_KIND_ARRAY, .init(array: array(content)))
-    case .timestamp(let content): unsafe Self.field(AMQP_FIELD_KIND_TIMESTAMP, .init(u64: content))
-    case .table(let content): unsafe Self.field(AMQP_FIELD_KIND_TABLE, .init(table: table(content)))
-    case .void: unsafe Self.field(AMQP_FIELD_KIND_VOID, .init())
+      kind = AMQP_FIELD_KIND_DECIMAL
+      unsafe field.value.decimal = amqp_decimal_t(decimals: scale, value: UInt32(bitPattern: content))
+    case .text(let content):
+      kind = AMQP_FIELD_KIND_UTF8
+      unsafe field.value.bytes = bytes(content)
+    case .octets(let content):
+      kind = AMQP_FIELD_KIND_UTF8
+      unsafe field.value.bytes = bytes(content)
+    case .bytes(let content):
+      kind = AMQP_FIELD_KIND_BYTES
+      unsafe field.value.bytes = bytes(content)
+    case .array(let content):
+      kind = AMQP_FIELD_KIND_ARRAY
+      unsafe field.value.array = array(content)
+    case .timestamp(let content):
+      kind = AMQP_FIELD_KIND_TIMESTAMP
+      unsafe field.value.u64 = content
+    case .table(let content):
+      kind = AMQP_FIELD_KIND_TABLE
+      unsafe field.value.table = table(content)
+    case .void: kind = AMQP_FIELD_KIND_VOID
     }
-  }
-
-  /// Returns a field whose `kind` says which member of the C union `value` is set.
-  private static func field(
-    _ kind: amqp_field_value_kind_t, _ value: amqp_field_value_t.__Unnamed_union_value
-  ) -> amqp_field_value_t {
-    unsafe amqp_field_value_t(kind: UInt8(kind.rawValue), value: value)
+    unsafe field.kind = UInt8(kind.rawValue)
+    return unsafe field
   }
 }
