@@ -43,7 +43,8 @@ package struct JSONParser {
 
   /// Returns the body of a task without the byte order mark that .NET writes before its JSON.
   static func skippingByteOrderMark(_ body: [UInt8]) -> [UInt8] {
-    Array(TextEncoding.droppingByteOrderMark(body[...]))
+    let mark = "\u{feff}".utf8
+    return body.starts(with: mark) ? Array(body.dropFirst(mark.count)) : body
   }
 
   /// Parses a text that consists of exactly one JSON value.

@@ -61,6 +61,8 @@ package struct Signals: ~Copyable {
   /// The size of the counter of an eventfd(2), in bytes.
   fileprivate static var eventCounterSize: Int { MemoryLayout<UInt64>.size }
   private static var maxSignalsPerRead: Int { 256 }
+  /// A shell reports a process that a signal has killed with this number plus the signal's number.
+  private static var signalExitStatusBase: Int32 { 128 }
 
   /// A descriptor that is readable when a signal other than SIGCHLD has arrived.
   package let descriptor: Int32
@@ -180,7 +182,7 @@ package struct Signals: ~Copyable {
     signal(number, SIG_DFL)
     raise(number)
     // The kernel spares process 1, as of a container, from the default action of a signal.
-    exit(WaitStatus.shellSignalOffset + number)
+    exit(signalExitStatusBase + number)
   }
 
   /// Installs `handleSignal(_:isFromKernel:)` for a signal, and returns whether sigaction(2) has succeeded.

@@ -55,6 +55,8 @@ extension CommandRunner {
     for process in pool.takeFinished(at: now) { collectResults(of: process) }
   }
 
+  /// Whether every job is kept by the unkillable process of a command that has finished.
+  var areAllJobsLost: Bool { pool.areAllJobsLost }
   /// Whether no process can start, because a file of `--output-dir` stalls.
   var isOutputStalled: Bool { pool.outputDirectory?.thread.stalledPath != nil }
 
@@ -68,6 +70,9 @@ extension CommandRunner {
 
   /// Returns the oldest unfinished task of a process; nil if it has none, or is not one of the runner's processes.
   func oldestTask(ofProcess pid: Int32) -> HeldTask? { pool.supervisor.member(withPID: pid)?.oldestTask }
+
+  /// Does the work for past and future processes that should not delay an ack or a start.
+  func tidyUp() { pool.tidyUp() }
 
   /// Lets no task wait for an unkillable process from now on, because the worker is about to exit.
   func beginShutdown() { pool.supervisor.isStopping = true }

@@ -152,7 +152,7 @@ final class TaskScheduler {
       tasks.nextToStart() !== task || !mayStart(task) || commandRunner?.isOutputStalled == true
     }
     guard case .actNow(let action) = policy.decideStay(of: task.history), mustWait else { return }
-    settler.follow(settler.planner.planRun(of: task, after: action), for: task)
+    settler.follow(settler.planRun(of: task, after: action), for: task)
   }
 
   /// Parks a task whose parking was postponed; it needs no job, and counts neither for `--count` nor for `--rate`.
@@ -265,7 +265,7 @@ final class TaskScheduler {
       run(task, plan: plan)
     }
     runner.dispatch()
-    commandRunner?.pool.tidyUp()
+    commandRunner?.tidyUp()
     if remainingStarts <= 0, !shutdown.isUnderway { shutdown.begin(.limitReached) }
   }
 
@@ -279,7 +279,7 @@ final class TaskScheduler {
     let action = policy.decideStart(
       of: task.history, runningCount: tasks.runningCount, mayHaveCrashed: mayHaveCrashed)
     policy.record(action, for: task.history, mayHaveCrashed: mayHaveCrashed, at: now)
-    return settler.planner.planRun(of: task, after: action)
+    return settler.planRun(of: task, after: action)
   }
 
   /// Begins an attempt, and gives the task to the runner unless the plan ends it without a run.
@@ -319,7 +319,7 @@ final class TaskScheduler {
     let now: Instant = environment.timer.currentTime()
     runner.advance(to: now)
     if log.hasResults { lastResultTime = now }
-    if let areAllJobsLost = commandRunner?.pool.areAllJobsLost {
+    if let areAllJobsLost = commandRunner?.areAllJobsLost {
       if areAllJobsLost != throttle.areAllJobsLost { throttle.areAllJobsLost = areAllJobsLost }
       // The gate does not do this at a limit such as `--count`, where accepted tasks still run.
       if areAllJobsLost { runner.releaseUnstarted(of: nil) }

@@ -100,6 +100,10 @@ final class Settler {
 
   // MARK: Following plans
 
+  func planRun(of task: HeldTask, after action: RedeliveryPolicy.StartAction) -> Plan {
+    planner.planRun(of: task, after: action)
+  }
+
   /// Does what `RedeliveryPolicy` has decided about the redelivery of a task that is running, here or elsewhere.
   func carryOut(_ action: RedeliveryPolicy.StartAction, besideRunOf task: HeldTask) {
     follow(planner.planBesideRun(of: task, after: action), for: task)
