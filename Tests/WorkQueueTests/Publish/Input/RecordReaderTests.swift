@@ -23,7 +23,7 @@ import WorkQueue
   func `the reader counts the bytes of all inputs, for the line of progress`(delimiter: String) throws {
     let file = try TemporaryFile("a\nb\n")
     defer { withExtendedLifetime(file) {} }
-    let input = Input.file(FilePath(file.path))
+    let input = RecordReader.Input.file(FilePath(file.path))
     var reader = RecordReader([input, input], delimiter: Array(delimiter.utf8), sizeLimit: 100)
     while case .record = reader.next() {}
     let count = reader.bytesRead
