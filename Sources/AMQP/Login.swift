@@ -45,7 +45,8 @@ struct Login: ~Copyable {
     connectionName = options.name
     self.isPipelined = isPipelined
     channelMax = isPipelined ? Channel.maxNumber : Channel.maxFurtherNumber
-    let (seconds, attoseconds) = (address.heartbeat ?? options.heartbeat).components
+    let heartbeatInterval = address.heartbeat ?? options.heartbeat
+    let (seconds, attoseconds) = heartbeatInterval.components
     // The interval is rounded up, so that a fraction of a second does not become 0, which turns heartbeats off.
     heartbeatSeconds = UInt16(clamping: seconds + (attoseconds > 0 ? 1 : 0))
   }
