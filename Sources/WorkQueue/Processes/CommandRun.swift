@@ -34,6 +34,8 @@ class CommandRun {
   private var isStopRequested: Bool = false
   /// The process group that the supervisor has reported because this user may not signal its processes.
   var unstoppableGroup: Int32?
+  /// What the supervisor has killed after the command had exited with a status; nil if it has killed nothing then.
+  var killedLeftovers: Leftovers?
   /// Whether the supervisor's `PollGroup` watches the command's descriptors.
   var isInPollGroup: Bool = false
 

@@ -35,6 +35,8 @@ final class CommandSupervisor<Member: CommandRun> {
   /// Receives the forwarded output of all commands.
   private let outputSink: CommandOutput.Sink
   private let reportUnstoppable: (UnstoppableProcess) -> Void
+  /// Returns whether a program that a command has left running gets `RunLifecycle.longGracePeriod`.
+  private let grantsLongGracePeriod: (Member) -> Bool
   /// Watches the commands whose descriptors are all being read, so that silent commands add nothing to a turn's wait.
   private let pollGroup: PollGroup = PollGroup()
   /// The commands that are running, terminating or lingering, in the order of their starts.
@@ -54,12 +56,14 @@ final class CommandSupervisor<Member: CommandRun> {
   /// Creates a supervisor, and raises the limit on open descriptors for `concurrency` commands at a time.
   init(
     _ options: Command.Options, concurrency: Int, outputSink: @escaping CommandOutput.Sink,
-    reportUnstoppable: @escaping (UnstoppableProcess) -> Void
+    reportUnstoppable: @escaping (UnstoppableProcess) -> Void,
+    grantsLongGracePeriod: @escaping (Member) -> Bool = { _ in false }
   ) {
     killAfter = options.killAfter
     finishesOneAtATime = options.outputMode == .captured
     self.outputSink = outputSink
     self.reportUnstoppable = reportUnstoppable
+    self.grantsLongGracePeriod = grantsLongGracePeriod
     Files.raiseDescriptorLimit(toHold: Self.descriptorsPerCommand * concurrency)
   }
 
@@ -141,6 +145,14 @@ final class CommandSupervisor<Member: CommandRun> {
     for run in live { stop(run, result: .interrupted) }
   }
 
+  /// Kills what exited commands have left running, without waiting for the end of their grace periods.
+  func killLeftovers() {
+    for run in live where run.lifecycle.isLingering && !run.wasKilled {
+      let state: ProcessGroup.State = run.child.removeEmptyGroups()
+      if state == .hasOwnProcesses { kill(run) }
+    }
+  }
+
   private func sendTermination(to run: Member) {
     // The search comes first, because the signal ends the parents by which descendants are found.
     run.child.trackDescendants(in: readProcessTable())
@@ -183,7 +195,7 @@ final class CommandSupervisor<Member: CommandRun> {
         sendTermination(to: run)
         run.record(.leftoversSignalled, at: now)
       }
-      if run.lifecycle.killTime <= now { kill(run) }
+      if run.lifecycle.killTime <= now { killOrExtendGracePeriod(of: run, at: now) }
       areProcessesGone = isCheckDue && hasOnlyZombies(run, at: now)
       if isCheckDue, !areProcessesGone { reportIfUnkillable(run, at: now) }
     case .hasOnlyForeignProcesses(let group):
@@ -207,11 +219,24 @@ final class CommandSupervisor<Member: CommandRun> {
     if run.child.output.isTruncated { run.record(.outputTruncated, at: now) }
   }
 
+  private func killOrExtendGracePeriod(of run: Member, at now: Instant) {
+    let mayExtend: Bool = run.hasExitStatus && now < run.reapTime + RunLifecycle.longGracePeriod
+    if mayExtend, grantsLongGracePeriod(run), case .program = readLeftovers(of: run) {
+      run.record(.gracePeriodExtended, at: now)
+    } else {
+      kill(run)
+    }
+  }
+
   private func kill(_ run: Member) {
-    // A command that ends by itself does not pay for reading /proc.
     if run.isTerminating || run.wasStoppedFromOutside { run.child.trackDescendants(in: readProcessTable()) }
+    if run.hasExitStatus { run.killedLeftovers = readLeftovers(of: run) }
     run.child.kill()
     run.record(.killSent, at: .now)
+  }
+
+  private func readLeftovers(of run: Member) -> Leftovers {
+    Leftovers(run.child.processes(in: readProcessTable()))
   }
 
   /// Returns whether a command's groups only have zombies, which workq cannot reap if their parent is a daemon.

@@ -10,7 +10,7 @@ internal import SystemSupport
 /// below it still saves its work. So the time at which the others get SIGKILL depends on how the command has ended:
 ///
 /// - after workq's SIGTERM, or after a stop signal from somebody else: after `--kill-after`;
-/// - after any other exit status: after `backgroundGracePeriod`;
+/// - after any other exit status: after `backgroundGracePeriod`, which the owner can extend to `longGracePeriod`;
 /// - after any other signal: at once.
 struct RunLifecycle {
   enum Phase: Equatable {
@@ -62,6 +62,7 @@ struct RunLifecycle {
     case workerSignalAwaited
     case workerSignalChecked(hasArrived: Bool)
     case leftoversSignalled
+    case gracePeriodExtended
     case killSent
     case killFailed
     case processesGone
@@ -74,6 +75,8 @@ struct RunLifecycle {
   ///
   /// Examples are the `tee` of `exec > >(tee log)`, and the helpers of Python's multiprocessing.
   private static let backgroundGracePeriod: Duration = .milliseconds(200)
+  /// The time for such processes if killing them would fail a task, which must suffice on a busy machine.
+  static let longGracePeriod: Duration = .seconds(2)
   /// How long after a command's end workq's own stop signal may arrive, and still count as the same stop.
   private static let stopSignalDelay: Duration = .seconds(1)
 
@@ -133,6 +136,8 @@ struct RunLifecycle {
     case (.lingering(let outcome, var stop?), .leftoversSignalled):
       stop.areLeftoversSignalled = true
       phase = .lingering(outcome, stop)
+    case (.lingering(let outcome, _), .gracePeriodExtended):
+      killState = .scheduled(for: outcome.reapTime + Self.longGracePeriod)
 
     case (.terminating, .killSent), (.lingering, .killSent):
       killState = .sent(at: now)

@@ -71,6 +71,8 @@ struct ProcessMonitor {
         return
       }
       if !hasKilled, hasNewSignal || deadline.hasPassed {
+        // Without this step, a command's leftovers would seem to have ended by themselves, and its task would be acked.
+        runner?.pool.supervisor.killLeftovers()
         ProcessGroup.killAll()
         hasKilled = true
         deadline = .after(Self.exitTimeout)

@@ -12,11 +12,11 @@ final class WorkerEnvironment {
   let queues: [TaskQueue]
   let timer: LoopTimer
   let report: (WorkerEvent) -> Void
-  let judgeKilledWork: Worker.KilledWorkJudge
+  let findBackgroundSyntax: BackgroundSyntax.Finder
 
   init(
     options: Worker.Options, brokers: BrokerList, connectionOptions: Connection.Options,
-    timer: LoopTimer = LoopTimer(), judgeKilledWork: @escaping Worker.KilledWorkJudge = { _ in nil },
+    timer: LoopTimer = LoopTimer(), findBackgroundSyntax: @escaping BackgroundSyntax.Finder = { _ in nil },
     report: @escaping (WorkerEvent) -> Void
   ) {
     assert(!options.queues.isEmpty, "a worker has a queue")
@@ -25,7 +25,7 @@ final class WorkerEnvironment {
     self.connectionOptions = connectionOptions
     self.timer = timer
     self.report = report
-    self.judgeKilledWork = judgeKilledWork
+    self.findBackgroundSyntax = findBackgroundSyntax
     queues = options.queues.map { TaskQueue($0, options: options, at: brokers.addresses.first) }
   }
 

@@ -1,27 +1,25 @@
-/// Tells a command's work from its helpers, after the worker has killed a process that the command had left running.
-///
-/// A script may start a helper such as Xvfb before its work, and leave it running. So only the script's code can show
-/// that the killed process was the work itself.
+internal import WorkQueue
+
+/// Finds out from a command's shell code whether a process that the command has left running is the work itself.
 enum BackgroundAdvice {
   /// The shells that read `&>log` as `&` and `>log`.
   private static let shellsWithoutAmpersandRedirection: Set<String> = ["sh", "dash"]
 
-  /// Returns why a task is not done; nil if the killed process may have been a helper.
+  /// Returns the syntax that puts a task's work into the background; nil if the code has none, or is not for a shell.
   ///
   /// The script is read anew, because it may have changed since the worker started.
-  static func undoneReason(ofTask body: [UInt8], settings: Settings) -> String? {
-    if settings.work.runsTasksInShell { return undoneReason(of: ShellScript(body), runBy: "sh") }
+  static func syntax(forTask body: [UInt8], settings: Settings) -> BackgroundSyntax? {
+    if settings.work.runsTasksInShell { return syntax(of: ShellScript(body), runBy: "sh") }
     guard let script = CommandScript(command: settings.operands), let shell = script.shellScript else {
       return nil
     }
-    return undoneReason(of: shell, runBy: script.interpreter)
+    return syntax(of: shell, runBy: script.interpreter)
   }
 
-  private static func undoneReason(of script: ShellScript, runBy shell: String) -> String? {
-    let problem: String = "killed work that the command had left in the background"
+  private static func syntax(of script: ShellScript, runBy shell: String) -> BackgroundSyntax? {
     if shellsWithoutAmpersandRedirection.contains(shell), script.hasAmpersandRedirectionInForeground {
-      return "\(problem) (in sh, '&>log' puts it there: write '>log 2>&1')"
+      return .ampersandRedirection
     }
-    return script.endsInBackground ? "\(problem) (after '&', end the script with 'wait')" : nil
+    return script.endsInBackground ? .finalAmpersand : nil
   }
 }

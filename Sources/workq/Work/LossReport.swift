@@ -5,28 +5,15 @@ internal import WorkQueue
 ///
 /// A kind of loss that could recur with every task is not reported each time, because cron mails every line.
 final class LossReport {
-  /// The time between two warnings about killed background processes.
-  private static let killWarningInterval: Duration = .seconds(60)
   /// The time between two warnings about one full failed queue.
   private static let fullQueueWarningInterval: Duration = .seconds(3600)
 
-  private let runsShellLines: Bool
-  private let currentTime: () -> Instant
-  /// The number of commands whose background processes were killed since the last warning.
-  private var unreportedKillCount: Int = 0
-  /// The title of the last such command's task; nil for a resident command.
-  private var lastKillTitle: String?
-  private var nextKillWarningTime: Instant = .past
+  private var hasReportedResidentLeftovers: Bool = false
   /// The queue for which an output was last dropped.
   private var lastUndeliverableQueue: String?
   private var hasReportedBrokenStdout: Bool = false
   private var queuesWithDeliveryLimitWarning: Set<String> = []
   private var nextWarningTimesByFullQueue: [String: Instant] = [:]
-
-  init(runsShellLines: Bool, currentTime: @escaping () -> Instant = { .now }) {
-    self.runsShellLines = runsShellLines
-    self.currentTime = currentTime
-  }
 
   /// Records an event, so that a repetition of the same loss is not reported.
   ///
@@ -54,15 +41,17 @@ final class LossReport {
         + "'man workq-queues')"
     case .parkingPostponed(let task, _):
       let queue: String = task.queue.failedQueue
-      guard nextWarningTimesByFullQueue[queue, default: .past] <= currentTime() else { return nil }
-      nextWarningTimesByFullQueue[queue] = currentTime() + Self.fullQueueWarningInterval
+      guard nextWarningTimesByFullQueue[queue, default: .past].hasPassed else { return nil }
+      nextWarningTimesByFullQueue[queue] = .after(Self.fullQueueWarningInterval)
       return
         "'\(queue)' is full or unavailable, so failed tasks wait in retry queues until they can be parked "
         + "(to make room, retry or purge the parked tasks)"
-    case .killedBackgroundProcesses(let task, isDone: true):
-      unreportedKillCount += 1
-      lastKillTitle = task?.identifyingTitle
-      return takeKillWarningIfDue()
+    case .killedBackgroundProcesses(nil):
+      guard !hasReportedResidentLeftovers else { return nil }
+      hasReportedResidentLeftovers = true
+      return
+        "killed a background process that the resident command had left running, although its tasks count as done "
+        + "(finish each task in the foreground before its result line; for a helper, add --on-exit 0=ack)"
     case .outputFileFailed(let path, let reason):
       return "cannot write to '\(path)': \(reason), so that output is incomplete"
     case .outputAbandoned(let path):
@@ -78,21 +67,6 @@ final class LossReport {
     default:
       return nil
     }
-  }
-
-  /// Returns the warning about the background processes that were killed since the last one, at most once a minute.
-  func takeKillWarningIfDue() -> String? {
-    guard unreportedKillCount > 0, nextKillWarningTime <= currentTime() else { return nil }
-    let times = unreportedKillCount == 1 ? "once" : "\(NumberFormat.grouped(unreportedKillCount)) times"
-    let isRepetition = nextKillWarningTime != .past
-    let count = isRepetition ? ", \(times) since the last warning" : ""
-    nextKillWarningTime = currentTime() + Self.killWarningInterval
-    unreportedKillCount = 0
-    let subject = lastKillTitle.map { "\($0): counted as done, but " } ?? ""
-    let shellHint = runsShellLines ? "; in sh, '&>log' starts one: write '>log 2>&1'" : ""
-    return
-      "\(subject)killed a background process that the command had left running\(count) (after '&', end the "
-      + "script with 'wait'; instead of '>(...)', use a pipe and 'set -o pipefail'\(shellHint))"
   }
 
   /// Returns the warning that stdout has lost its reader during a stop, only at the first call.

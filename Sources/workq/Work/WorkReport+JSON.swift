@@ -73,9 +73,9 @@ extension WorkReport {
       ]
     case .unstoppable(.foreign(let group)): [.event: "unstoppable", .pid: group]
     case .unstoppable(.unkillable(let pid, _)): [.event: "unkillable", .pid: pid]
-    case .killedBackgroundProcesses(let task?, _):
+    case .killedBackgroundProcesses(let task?):
       taskFields(of: task, merging: [.event: "background_killed", .messageID: task.messageID])
-    case .killedBackgroundProcesses(nil, _): [.event: "background_killed"]
+    case .killedBackgroundProcesses(nil): [.event: "background_killed"]
     case .leftRunning(let pid): [.event: "left_running", .pid: pid]
     case .resultOverdue(let task, let duration):
       taskFields(of: task, merging: [.event: "no_result", .seconds: duration, .messageID: task.messageID])

@@ -18,14 +18,13 @@ struct WorkReport {
   /// The result lines that are held back to be merged; nil unless tasks run in batches.
   private let batchResults: BatchResultGrouper?
   private let capturedOutput: CapturedOutput = CapturedOutput()
-  private let lossReport: LossReport
+  private let lossReport: LossReport = LossReport()
 
   init(output: OutputSettings, options: Worker.Options) {
     self.output = output
     self.options = options
     isSimulated = options.command == nil
     console = output.console.buffered(capacity: Self.consoleBufferSize).survivingReaderDuringStop()
-    lossReport = LossReport(runsShellLines: options.command?.program == .shell)
     batchResults = if case .batch = options.command?.mode { BatchResultGrouper() } else { nil }
   }
 
@@ -49,9 +48,7 @@ struct WorkReport {
       if let batchResults { batchResults.takeLines().forEach(printResultLine) }
     }
     switch event {
-    case .flushPoint:
-      if let warning = lossReport.takeKillWarningIfDue() { console.alwaysWarn(warning) }
-      console.flush()
+    case .flushPoint: console.flush()
     case .output(let stream, let bytes): handleCommandOutput(bytes, stream: stream)
     case .batchFailed(let taskCount, let runResult):
       // A worker that is stopping requeues the tasks instead of splitting the batch.

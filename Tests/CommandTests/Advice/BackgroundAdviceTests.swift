@@ -1,13 +1,14 @@
 import TestSupport
 import Testing
+import WorkQueue
 
 @testable import workq
 
-/// Which scripts have left their work in the background, and which only a helper, once a process was killed.
+/// Which scripts show by their code that they leave their work in the background.
 @Suite(.units) struct BackgroundAdviceTests {
-  private func reason(_ words: [String], task: String = "x") throws -> String? {
-    BackgroundAdvice.undoneReason(
-      ofTask: Array(task.utf8), settings: try CommandLines.settings(["work"] + words))
+  private func syntax(_ words: [String], task: String = "x") throws -> BackgroundSyntax? {
+    BackgroundAdvice.syntax(
+      forTask: Array(task.utf8), settings: try CommandLines.settings(["work"] + words))
   }
 
   @Test(arguments: [
@@ -17,9 +18,8 @@ import Testing
     "job > >(tee log) &",
     "job &\nunused() { a; }",
   ])
-  func `a script that ends in the background needs 'wait'`(script: String) throws {
-    let reason = try #require(try reason(["--", "bash", "-c", script]))
-    #expect(reason.contains("end the script with 'wait'"))
+  func `a script that ends in the background is recognised`(script: String) throws {
+    try expect(syntax(["--", "bash", "-c", script]), equals: .finalAmpersand)
   }
 
   @Test(
@@ -30,27 +30,27 @@ import Testing
       "cat <<END\njob &\nEND",
       "f() { f; }; f", "",
     ], ["sh", "bash"])
-  func `a helper before the work is no reason to park`(script: String, shell: String) throws {
-    try expect(reason(["--", shell, "-c", script]), equals: nil)
+  func `a process that is started before the end may be a helper`(script: String, shell: String) throws {
+    try expect(syntax(["--", shell, "-c", script]), equals: nil)
   }
 
   @Test(arguments: [
     "job &>log", "job &>>log; echo done", "for n in 1; do job; done &>log", "a &>log\nb & wait",
   ])
   func `only sh and dash take '&>' for the background`(script: String) throws {
-    for reason in [
-      try reason(["--", "sh", "-c", script]), try reason(["--", "/bin/dash", "-c", script]),
-      try reason(["--shell"], task: script),
+    for found in [
+      try syntax(["--", "sh", "-c", script]), try syntax(["--", "/bin/dash", "-c", script]),
+      try syntax(["--shell"], task: script),
     ] {
-      #expect(reason?.contains("write '>log 2>&1'") == true)
+      #expect(found == .ampersandRedirection)
     }
-    try expect(reason(["--", "bash", "-c", script]), equals: nil)
+    try expect(syntax(["--", "bash", "-c", script]), equals: nil)
   }
 
   @Test func `finds the shell in the first line of a file, and reads no other language`() throws {
-    for (shell, isParked) in [("/usr/bin/env sh", true), ("/bin/bash", false), ("/usr/bin/perl", false)] {
+    for (shell, isFound) in [("/usr/bin/env sh", true), ("/bin/bash", false), ("/usr/bin/perl", false)] {
       let file = try TemporaryFile(executable: "#!\(shell)\njob &>log\n")
-      try expect(reason(["--", file.path]) != nil, equals: isParked)
+      try expect(syntax(["--", file.path]) != nil, equals: isFound)
     }
   }
 }

@@ -24,6 +24,7 @@ import Testing
   @Test func `the time of SIGKILL depends on how the command has ended`() {
     #expect(run([:]).killTime == .never)
     #expect(run([0: reaped(.exited(1))]).killTime == time(200))
+    #expect(run([0: reaped(.exited(0)), 210: .gracePeriodExtended]).killTime == time(2000))
     #expect(run([0: reaped(.exited(1), spares: false)]).killTime == time(0))
     #expect(run([0: reaped(.signalled(SIGSEGV))]).killTime == time(0))
     #expect(run([0: reaped(.signalled(SIGTERM))]).killTime == time(10_000))

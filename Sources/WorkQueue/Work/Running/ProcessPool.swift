@@ -1,6 +1,6 @@
 internal import SystemSupport
 
-/// The processes of a command runner, and what all modes do alike: time limits, result lines and background processes.
+/// The processes of a command runner, and what all modes do alike: slots, time limits and result lines.
 final class ProcessPool {
   /// A result line that could not be accepted, for which its process was terminated.
   struct InvalidLine {
@@ -14,6 +14,7 @@ final class ProcessPool {
   /// Nil without `--output-dir`.
   let outputDirectory: OutputDirectory?
   private let environment: WorkerEnvironment
+  private let backgroundRule: BackgroundRule
   /// The broker whose URL the commands get; nil unless `Command.Options.needsBrokerURL`.
   private let passedBroker: SourceBroker?
   /// The values of `WORKQ_SLOT` that no command has, one for each free job; the last one is used next.
@@ -27,6 +28,7 @@ final class ProcessPool {
 
   init(command options: Command.Options, environment: WorkerEnvironment, sourceBroker: SourceBroker) {
     self.environment = environment
+    backgroundRule = BackgroundRule(environment: environment)
     passedBroker = options.needsBrokerURL ? sourceBroker : nil
     command = Command(options)
     if case .files(let path) = options.outputMode {
@@ -41,7 +43,8 @@ final class ProcessPool {
     supervisor = CommandSupervisor(
       options, concurrency: environment.options.concurrency,
       outputSink: { environment.report(.output($0, $1)) },
-      reportUnstoppable: { environment.report(.unstoppable($0)) })
+      reportUnstoppable: { environment.report(.unstoppable($0)) },
+      grantsLongGracePeriod: backgroundRule.grantsLongGracePeriod)
   }
 
   /// How many more processes may run (`--jobs`).
@@ -227,11 +230,8 @@ final class ProcessPool {
         lateFiles.removeAll { $0.isClosed && !$0.isIncomplete }
         lateFiles.append(file)
       }
-      process.undoneReason = undoneReason(of: process)
-      // A failed command is reported anyway, and its task does not count as done.
-      guard process.wasKilled, process.sparesBackgroundProcesses, hasSucceeded(process)
-      else { continue }
-      environment.report(.killedBackgroundProcesses(process.anyTask, isDone: process.undoneReason == nil))
+      process.undoneReason = unreadStdinReason(of: process)
+      if process.killedLeftovers != nil { judgeKilledLeftovers(of: process) }
     }
     assert(
       unusedSlots.count + supervisor.count + supervisor.abandoned.count == environment.options.concurrency,
@@ -239,15 +239,16 @@ final class ProcessPool {
     return finished
   }
 
-  /// Returns why a finished command cannot have done its tasks; nil if nothing shows that.
-  private func undoneReason(of process: TaskProcess) -> String? {
-    // The results of a resident command do not wait for its exit.
-    let hasLeftProcesses: Bool = process.wasKilled && process.hasExitStatus && process.child.stdinPipe == nil
-    if hasLeftProcesses, let task = process.anyTask,
-      let reason = environment.judgeKilledWork(task.message.body)
-    {
-      return reason
+  private func judgeKilledLeftovers(of process: TaskProcess) {
+    if let reason = backgroundRule.undoneReason(of: process) {
+      process.undoneReason = reason
+      environment.report(.killedBackgroundProcesses(process.anyTask))
+    } else if backgroundRule.needsWarning(process) {
+      environment.report(.killedBackgroundProcesses(nil))
     }
+  }
+
+  private func unreadStdinReason(of process: TaskProcess) -> String? {
     guard let reason = command.options.unreadStdinReason, process.child.isStdinUnread else { return nil }
     return reason
   }

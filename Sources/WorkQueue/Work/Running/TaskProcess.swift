@@ -31,6 +31,7 @@ final class TaskProcess: CommandRun {
   /// When the current time limit began: when the oldest task became the oldest, or the process ran out of tasks.
   private(set) var timeLimitStart: Instant = .now
 
+  var isResident: Bool { child.stdinPipe != nil }
   var unfinishedCount: Int { unfinishedTasks.count }
   var oldestTask: HeldTask? { unfinishedTasks.first?.element.task }
   /// The oldest unfinished task, or else the first one whose result line awaits the exit.
@@ -43,7 +44,7 @@ final class TaskProcess: CommandRun {
 
   /// False for a resident command with unfinished tasks, because its background processes could still read them from
   /// the pipe.
-  override var sparesBackgroundProcesses: Bool { child.stdinPipe == nil || unfinishedCount == 0 }
+  override var sparesBackgroundProcesses: Bool { !isResident || unfinishedCount == 0 }
 
   private func hasRead(offset: UInt64) -> Bool {
     guard let pipe = child.stdinPipe else { return true }
@@ -80,7 +81,6 @@ final class TaskProcess: CommandRun {
   func recordProgress(_ line: ResultLine) -> Bool {
     guard let progress = line.progress else { return false }
     let matches = unfinishedTasks.elements.filter { line.taskNumber == nil || $0.number == line.taskNumber }
-    let isResident = child.stdinPipe != nil
     for match in isResident ? matches.prefix(1) : matches[...] { match.task.progress = progress }
     return true
   }

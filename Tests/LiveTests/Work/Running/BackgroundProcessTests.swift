@@ -4,27 +4,30 @@ import Testing
 
 /// What a worker does about the processes that a command leaves running when it exits.
 @Suite(.live) struct BackgroundProcessTests {
-  private let queue = freshQueue("background")
+  private static let launcher: String = "nohup tail -f /dev/null >/dev/null 2>&1 & echo $!"
 
-  @Test func `killing what successful commands have left running is reported once, also with --quiet`() throws
-  {
-    try publish(["sleep 600 & true", "sleep 600 & true"], to: queue)
-    let result = try Program.workq("work", queue, "--shell", "--drain", "--quiet").run()
-    #expect(result.status == 0)
-    #expect(result.error.split(separator: "\n").count == 1, "\(result.error)")
-    #expect(result.error.contains("counted as done, but killed a background process"), "\(result.error)")
-    #expect(result.error.contains("write '>log 2>&1'"), "\(result.error)")
-  }
+  private let queue = freshQueue("background")
 
   @Test(
     arguments: ["classic", "quorum"],
     [
       (["--shell"], "write '>log 2>&1'"), (["--shell", "--no-ack"], "write '>log 2>&1'"),
-      (["--", "sh", "-c", "for n in 1 2; do sleep 600 & done"], "end the script with 'wait'"),
-      (["--batch", "2", "--", "sh", "-c", "echo '#1 0' >&3; sleep 600 &"], "end the script with 'wait'"),
+      (["--", "sh", "-c", "for n in 1 2; do sleep 600 & done"], "killed 'sleep' in the background"),
+      (["--batch", "2", "--", "sh", "-c", "echo '#1 0' >&3; sleep 600 &"], "run it in the foreground"),
+      (["-j", "2", "--", "sh", "-c", launcher], "killed 'tail' in the background"),
+      (
+        ["--batch", "2", "--", "bash", "-c", "(sleep 600; true) & disown"], "killed 'bash' in the background"
+      ),
+      (
+        [
+          "-j", "2", "--", "python3", "-c",
+          "import subprocess; subprocess.Popen(['tail', '-f', '/dev/null'])",
+        ],
+        "killed 'tail' in the background"
+      ),
     ])
   func `a task whose work was killed in the background is parked`(
-    type: String, run: (words: [String], cure: String)
+    type: String, run: (words: [String], reason: String)
   )
     throws
   {
@@ -32,9 +35,53 @@ import Testing
     try publish(["sleep 600 &> /dev/null", "sleep 600 &> /dev/null"], to: queue)
     let result = try Program.workq(["work", queue, "--drain", "--quiet"] + run.words).run()
     #expect(result.status == 1)
-    #expect(result.error.contains(run.cure), "\(result.error)")
-    #expect(!result.error.contains("counted as done"), "\(result.error)")
+    // The summary has this form only if both tasks have the same reason.
+    #expect(result.error.hasPrefix("workq: 2 tasks failed: killed '"), "\(result.error)")
+    for part in [run.reason, "had succeeded, so a retry repeats its work", "add --on-exit 0=ack"] {
+      #expect(result.error.contains(part), "\(result.error)")
+    }
+    #expect(!result.error.contains("wait"), "\(result.error)")
     try expectWaiting(in: "\(queue).failed", equals: 2)
+  }
+
+  @Test(arguments: [
+    (["--on-exit", "0=ack"], launcher), (["--on-exit", "3=ack"], launcher + "; exit 3"),
+    (["--on-exit", "0=ack"], "{ tail -f /dev/null & echo $!; wait; } &"), ([], "sleep 600 & echo $!"),
+  ])
+  func `an allowed helper, or the sleep of a watchdog, is killed in silence`(
+    options: [String], script: String
+  )
+    throws
+  {
+    try publish(["a"], to: queue)
+    let result = try worker(queue, ["--drain", "--quiet"] + options, script: script).succeed()
+    #expect(result.error == "")
+    try expectEmpty(queue)
+    for pid in result.outputLines { try waitUntil("the background process is gone") { !isAlive(pid) } }
+  }
+
+  @Test func `an action for another status allows no helper after the status 0`() throws {
+    try publish(["a"], to: queue)
+    let result = try worker(queue, ["--drain", "--on-exit", "3=ack"], script: Self.launcher).run()
+    #expect(result.status == 1)
+    try expectWaiting(in: "\(queue).failed", equals: 1)
+  }
+
+  @Test(arguments: ["classic", "quorum"])
+  func `a task is kept if a second signal ends the grace period of its work`(type: String) throws {
+    try Program.workq("declare", queue, "--type", type).succeed()
+    try publish(["a"], to: queue)
+    let script = "tail -f /dev/null & echo $$"
+    let worker = try worker(queue, ["-v", "--kill-after", "0"], script: script).start()
+    try worker.waitForOutput("\n")
+    try waitUntil("the command has exited") { !isAlive(String(worker.output.dropLast())) }
+    worker.signal(SIGTERM)
+    try worker.waitForError("stopping")
+    worker.signal(SIGTERM)
+    let result = try worker.end()
+    #expect(!result.error.contains("done in"), "\(result.error)")
+    let tasks = try Program.workq("peek", queue, "--all", "--json").succeed().outputLines
+    #expect(tasks.contains { $0.contains(#""body":"a""#) }, "\(tasks)")
   }
 
   @Test(arguments: [[], ["--batch", "2"]])
@@ -47,20 +94,31 @@ import Testing
   }
 
   @Test(arguments: [
-    ("(sleep 1; echo result) & true", "(sleep 1; echo result) & wait"),
-    ("echo result > >(sleep 1; cat)", "set -o pipefail; echo result | (sleep 1; cat)"),
-    ("exec > >(sleep 1; cat); echo result", "set -o pipefail; { echo result; } | (sleep 1; cat)"),
+    ("sh", "JOB & echo started >&2", "JOB"), ("sh", "JOB &>/dev/stdout", "JOB >/dev/stdout 2>&1"),
+    ("bash", "echo | tee >(JOB) >/dev/null", "set -o pipefail; echo | JOB"),
+    ("sh", "JOB & JOB &", #"JOB & a=$!; true & b=$!; wait "$a" || exit; wait "$b" || exit"#),
   ])
-  func `the advice of the warning lets the process finish`(script: String, corrected: String) throws {
-    func run(_ script: String) throws -> Program.Result {
-      try publish(["a"], to: queue)
-      return try Program.workq("work", queue, "--drain", "--quiet", "--", "bash", "-c", script).succeed()
+  func `after the advice on killed work, the work is done, and its failure counts`(
+    shell: String, script: String, corrected: String
+  ) throws {
+    func run(_ script: String, job: String) throws -> Program.Result {
+      let code = script.replacing("JOB", with: "sh -c '\(job)'")
+      return try Program.workq(
+        "work", queue, "--drain", "--quiet", "--max-attempts", "1", "--", shell, "-c", code
+      )
+      .run()
     }
-    let killed = try run(script.replacing("sleep 1", with: "sleep 600"))
-    #expect(killed.error.contains("with 'wait'; instead of '>(...)', use a pipe"), "\(killed.error)")
-    let finished = try run(corrected)
+    try publish(["a"], to: queue)
+    let killed = try run(script, job: "sleep 600; true")
+    #expect(killed.error.contains("the foreground"), "\(killed.error)")
+    try Program.workq("retry", queue).succeed()
+    let failed = try run(corrected, job: "exit 7")
+    #expect(failed.error.contains("exit status 7"), "\(failed.error)")
+    try Program.workq("retry", queue).succeed()
+    let finished = try run(corrected, job: "sleep 0.3; echo result")
     #expect(finished.output == "result\n")
     #expect(finished.error == "")
+    try expectEmpty(queue)
   }
 
   @Test func `what a failed command has left running is killed without a further message`() throws {
@@ -71,10 +129,11 @@ import Testing
   }
 
   @Test(arguments: [("echo 0 >&3; exit 1", true), ("echo 1 >&3; exit 0", false)])
-  func `a result line decides whether the task counts as done`(ending: String, isDone: Bool) throws {
+  func `a result line decides whether the command has succeeded`(ending: String, hasSucceeded: Bool) throws {
     try publish(["a"], to: queue)
-    let result = try worker(queue, ["--count", "1"], script: "sleep 600 & \(ending)").run()
-    #expect(result.error.contains("counted as done, but killed") == isDone, "\(result.error)")
+    let result = try worker(queue, ["--count", "1"], script: "\(Self.launcher); \(ending)").run()
+    #expect(result.error.contains("in the background") == hasSucceeded, "\(result.error)")
+    #expect(result.error.contains("retry in 10 s") != hasSucceeded, "\(result.error)")
   }
 
   @Test func `the next attempt does not run beside what the failed attempt has left running`() throws {
@@ -107,7 +166,7 @@ import Testing
   }
 }
 
-/// These processes must get processor time within their grace period of 200 ms.
+/// These processes must get processor time within their grace periods of 200 ms and two seconds.
 @Suite(.alone) struct BackgroundGracePeriodTests {
   private let queue = freshQueue("grace")
 
@@ -120,9 +179,26 @@ import Testing
     #expect(result.error == "")
   }
 
+  @Test(arguments: [("; true", 0, "late\n"), (" &", 1, "")])
+  func `a process gets two seconds, unless the code ends in the background`(
+    ending: String, status: Int32, output: String
+  ) throws {
+    try publish(["a"], to: queue)
+    let script = "{ (sleep 1; echo late) & }" + ending
+    let result = try worker(queue, ["--drain", "--quiet"], script: script).run()
+    #expect(result.status == status)
+    #expect(result.output == output)
+  }
+
+  @Test func `an allowed helper does not get two seconds`() throws {
+    try publish(["a"], to: queue)
+    let script = "(sleep 1.5; echo late) & true"
+    try expect(worker(queue, ["--drain", "--on-exit", "0=ack"], script: script).succeed().output, equals: "")
+  }
+
   @Test func `stdout that passes through a process substitution is tagged, and stays on stdout`() throws {
     try publish(["a"], to: queue)
-    let command = ["--", "bash", "-c", "exec > >(sleep 0.03; exec tee /dev/null); echo result"]
+    let command = ["--", "bash", "-c", "exec > >(sleep 0.5; exec tee /dev/null); echo result"]
     let result = try Program.workq(["work", queue, "--drain", "--quiet", "--output", "tagged"] + command)
       .run()
     #expect(result.output == "[1] result\n")

@@ -26,7 +26,8 @@ final class UnkillableProcessTests {
   @Test(.slow) func `a successful task is acked, and the next one waits in the queue until the job is free`()
     throws
   {
-    let worker = try worker(queue, ["-v", "--drain"], script: scriptThatLeavesAProcess).start()
+    let worker = try worker(queue, ["-v", "--drain", "--on-exit", "0=ack"], script: scriptThatLeavesAProcess)
+      .start()
     try worker.waitForError("(touch) has not ended 10 s after KILL")
     try worker.wait(for: .done("stuck"))
     // The quorum queue would count the cancelled consumer for as long as a delivery is unacked.
@@ -39,8 +40,14 @@ final class UnkillableProcessTests {
     #expect(result.error.contains(": 2 done"), "\(result.error)")
   }
 
+  @Test(.slow) func `without an allowance for helpers, the successful task is parked`() throws {
+    let result = try worker(queue, ["--count", "1"], script: scriptThatLeavesAProcess).run()
+    #expect(result.error.contains("killed 'touch' in the background"), "\(result.error)")
+    try expectWaiting(in: "\(queue).failed", equals: 1)
+  }
+
   @Test(.slow) func `a worker at its limit does not wait for a job for its last batch`() throws {
-    let options = ["--count", "2", "--batch", "1", "--prefetch", "2"]
+    let options = ["--count", "2", "--batch", "1", "--prefetch", "2", "--on-exit", "0=ack"]
     let result = try worker(queue, options, script: scriptThatLeavesAProcess).run()
     #expect(result.error.contains(": 1 done, 1 requeued"), "\(result.error)")
     try expectWaiting(in: queue, equals: 1)
