@@ -67,6 +67,14 @@ public struct Program {
     return program
   }
 
+  /// Returns this program as a job of a shell with job control at a terminal, as if a person had typed it.
+  public func inInteractiveShell() -> Program {
+    var program = self
+    program.path = "/bin/bash"
+    program.arguments = ["-c", "set -m; \"$@\"; exit", "bash", path] + arguments
+    return program.inTerminal()
+  }
+
   /// The user and the group of `unprivileged()`, if the tests run as root.
   public static let ordinaryUserID = 64998
 

@@ -22,7 +22,7 @@ final class ChildProcess {
   let resultChannel: ResultChannel
   /// The pipe to the stdin of a resident command; nil for other commands, whose stdin is a file.
   let stdinPipe: TaskPipe?
-  /// The worker's descriptor for the command's stdin, which shares its file offset; nil if `isStdinUnread` is not needed.
+  /// The worker's descriptor for the command's stdin, which shares its file offset; nil if `hasReadStdin` is not needed.
   var stdinDescriptor: Int32?
   /// The command's process group and the groups from `trackDescendants(in:)`, without those that were found empty.
   private var groups: [ProcessGroup]
@@ -51,10 +51,11 @@ final class ChildProcess {
 
   // MARK: Input and output
 
-  /// Whether the file offset of the command's stdin is still zero; false without a `stdinDescriptor`.
-  var isStdinUnread: Bool {
-    guard let stdinDescriptor else { return false }
-    return lseek(stdinDescriptor, 0, SEEK_CUR) == 0
+  /// Whether the command has read any of its stdin so far; nil without a `stdinDescriptor`.
+  ///
+  /// A command that opens /dev/stdin gets a file offset of its own, so only the access time shows its reads.
+  var hasReadStdin: Bool? {
+    stdinDescriptor.map { lseek($0, 0, SEEK_CUR) != 0 || csystem_has_access_time($0) }
   }
 
   /// The descriptors from which the worker reads the command's result lines, stdout and stderr.

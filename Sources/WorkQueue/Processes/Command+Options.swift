@@ -32,6 +32,14 @@ extension Command {
       case bodyAndFields
     }
 
+    /// What a worker with a terminal does if a command succeeds without reading its task; see `UnreadStdinRule`.
+    package enum UnreadStdinResponse: Equatable, Sendable {
+      /// The worker says so once, and continues.
+      case note
+      /// The worker keeps the task and stops, unless a command has read a task before.
+      case stop
+    }
+
     /// What a script needs that reads its stdin with the shell's `read`, which fails on a line without a newline.
     package struct NewlineRequirement: Equatable, Sendable {
       /// Whether the script has a loop; otherwise it reads only the first line in this way.
@@ -55,9 +63,9 @@ extension Command {
     ///
     /// By default stdin is empty in that case, because a command that prompts would take the task for the user's input.
     package var alsoPassesBodyOnStdin: Bool = false
-    /// Whether to find out if a command reads its task from stdin; see `ChildProcess.isStdinUnread`.
-    package var detectsUnreadStdin: Bool = false
-    /// Why a task is parked if `detectsUnreadStdin` shows that its successful command has not read it; nil if it is done.
+    /// What the worker does if a command succeeds without reading its task from stdin, besides `unreadStdinReason`.
+    package var unreadStdinResponse: UnreadStdinResponse?
+    /// Why a task is parked if its successful command has not read it from stdin; nil if such a task is done.
     package var unreadStdinReason: String?
     /// Nil if the command can read any task from its stdin.
     package var newlineRequirement: NewlineRequirement?
@@ -78,6 +86,9 @@ extension Command {
     package init() {}
 
     package var replacesPlaceholders: Bool { replacement != nil }
+
+    /// Whether to find out if a command reads its task from stdin; see `ChildProcess.hasReadStdin`.
+    var detectsUnreadStdin: Bool { unreadStdinResponse != nil || unreadStdinReason != nil }
 
     /// Whether the command finds the task's body on its stdin.
     var hasBodyOnStdin: Bool {

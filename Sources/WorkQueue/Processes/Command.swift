@@ -1,4 +1,5 @@
 internal import AMQP
+internal import CSystem
 internal import Glibc
 internal import SystemSupport
 
@@ -24,8 +25,8 @@ package final class Command {
 
   /// What a new process finds on its stdin.
   private enum Input {
-    /// A sealed file in memory with these bytes.
-    case file([UInt8])
+    /// A sealed file in memory with these bytes; if `isWatched`, the process has `ChildProcess.hasReadStdin`.
+    case file([UInt8], isWatched: Bool)
     /// A pipe to which the worker writes task after task.
     case pipe
   }
@@ -78,9 +79,10 @@ package final class Command {
   /// Starts a process for one task.
   func start(_ task: some CommandTask, setup: Setup = Setup()) throws(RunResult) -> ChildProcess {
     let input = try inputBuilder.input(for: task.message.body)
+    let isWatched: Bool = options.detectsUnreadStdin && !input.stdin.isEmpty
     return try spawn(
       arguments: input.arguments, variables: TaskEnvironment(task).bytes,
-      input: .file(input.stdin), number: task.number, setup: setup)
+      input: .file(input.stdin, isWatched: isWatched), number: task.number, setup: setup)
   }
 
   /// Starts a process for several tasks of one queue; `number` is the prefix of its tagged output.
@@ -88,9 +90,11 @@ package final class Command {
     _ tasks: [some CommandTask], format: TaskFormat, number: Int, setup: Setup
   ) throws(RunResult) -> ChildProcess {
     let input = inputBuilder.input(forBatch: tasks, format: format)
+    let isWatched: Bool = options.detectsUnreadStdin && tasks.contains { !$0.message.body.isEmpty }
     let variables = "WORKQ_QUEUE=\(tasks[0].queueName)\0WORKQ_BATCH=\(tasks.count)\0"
     return try spawn(
-      arguments: input.arguments, variables: Array(variables.utf8), input: .file(input.stdin), number: number,
+      arguments: input.arguments, variables: Array(variables.utf8),
+      input: .file(input.stdin, isWatched: isWatched), number: number,
       setup: setup)
   }
 
@@ -112,8 +116,9 @@ package final class Command {
       let stdin: Int32
       var stdinPipe: TaskPipe?
       switch input {
-      case .file(let bytes):
+      case .file(let bytes, let isWatched):
         stdin = try Files.makeSealedFile(containing: bytes)
+        if isWatched { csystem_clear_access_time(stdin) }
       case .pipe:
         let ends = try Files.makePipe(isChildInput: true)
         stdin = ends.read
@@ -136,9 +141,7 @@ package final class Command {
         pid: pid, slot: setup.slot, startID: lastStartID, output: output, resultChannel: resultChannel,
         stdinPipe: stdinPipe)
 
-      if options.detectsUnreadStdin, case .file(let bytes) = input, !bytes.isEmpty {
-        child.stdinDescriptor = unneededStdin.take()
-      }
+      if case .file(_, isWatched: true) = input { child.stdinDescriptor = unneededStdin.take() }
       return child
     } catch {
       throw runResult(forSpawnError: error)

@@ -22,6 +22,8 @@ package enum RunResult: Error, Equatable {
   case interrupted
   /// The command has ended during a stop, but its output is lost, because the worker's stdout had no reader.
   case outputLost
+  /// The command has succeeded without reading its task, which stops the worker; see `UnreadStdinRule`.
+  case stdinUnread
   /// The command was terminated or not started, because `workq cancel` has cancelled the task.
   case cancelled
   /// The task cannot be passed to the command, a successful command has not done it, or its output cannot be published or
@@ -52,10 +54,10 @@ package enum RunResult: Error, Equatable {
     self = if let signal = status.signal { .signalled(signal) } else { .exited(status.exitStatus) }
   }
 
-  /// Whether the result does not show if the command works, because workq has stopped the command or could not run it.
+  /// Whether the result does not show if the command works, because workq has stopped it, could not run it, or doubts it.
   var isInconclusive: Bool {
     switch self {
-    case .interrupted, .outputLost, .timedOutInStall, .cancelled, .unrunnable: true
+    case .interrupted, .outputLost, .stdinUnread, .timedOutInStall, .cancelled, .unrunnable: true
     case .simulated, .exited, .signalled, .timedOut, .noResult, .invalidTask, .attemptsExceeded, .workersDied,
       .callerGone:
       false
@@ -85,6 +87,8 @@ package enum RunResult: Error, Equatable {
     case .timedOutInStall: "timed out, but its output file had stalled"
     case .interrupted: "stopped because the worker exits"
     case .outputLost: "its output is lost"
+    case .stdinUnread:
+      "the command has succeeded without reading the task, and a further run repeats its work"
     case .cancelled: "cancelled"
     case .noResult(let reason), .invalidTask(let reason), .unrunnable(let reason, _): reason
     case .callerGone: "nobody waits for the reply any more"

@@ -95,7 +95,7 @@ package struct RetryPolicy: Equatable, Sendable {
     let generalAction = sparesProbe ? .retry : failureAction
     return switch runResult {
     case .simulated: .ack
-    case .interrupted, .outputLost, .timedOutInStall, .unrunnable: nil
+    case .interrupted, .outputLost, .stdinUnread, .timedOutInStall, .unrunnable: nil
     case .cancelled, .invalidTask, .attemptsExceeded, .workersDied: .park
     case .callerGone: .drop
     case .exited(let status): actionsByExitStatus[status] ?? Self.defaultActions[status] ?? generalAction

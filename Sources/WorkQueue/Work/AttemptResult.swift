@@ -19,8 +19,8 @@ package final class AttemptResult {
   let batchOutput: BatchOutput?
   /// Why the attempt's file of `--output-dir` lacks some of the command's output, if it does.
   let outputFileError: SystemError?
-  /// Why the command cannot have done its work, whatever its exit status is; see `TaskProcess.undoneReason`.
-  private let undoneReason: String?
+  /// The result that replaces a success, because the command has not done its work; see `TaskProcess.undoneResult`.
+  private let undoneResult: RunResult?
   /// What becomes of the task.
   ///
   /// This is set before the result is reported. Afterwards it changes only if a publish fails, through
@@ -41,7 +41,7 @@ package final class AttemptResult {
   init(
     of task: HeldTask, runResult: RunResult, line: ResultLine? = nil, duration: Duration = .zero,
     usage: ResourceUsage? = nil, stderr: StderrExcerpt = StderrExcerpt(), output: [UInt8] = [],
-    batchOutput: BatchOutput? = nil, outputFileError: SystemError? = nil, undoneReason: String? = nil
+    batchOutput: BatchOutput? = nil, outputFileError: SystemError? = nil, undoneResult: RunResult? = nil
   ) {
     self.task = task
     self.runResult = line.map { .exited($0.exitStatus) } ?? runResult
@@ -51,7 +51,7 @@ package final class AttemptResult {
     self.output = line?.output ?? output
     self.batchOutput = batchOutput
     self.outputFileError = outputFileError
-    self.undoneReason = undoneReason
+    self.undoneResult = undoneResult
     reportedReason = line?.reason
     requestedRetryDelay = line?.retryDelay
   }
@@ -66,7 +66,7 @@ package final class AttemptResult {
     case .workersDied(let starts): task.attempt - 1 + starts
     case .cancelled where !task.hasStarted: task.attempt - 1
     case .simulated, .exited, .signalled, .timedOut, .timedOutInStall, .noResult, .interrupted, .cancelled,
-      .outputLost, .invalidTask, .callerGone, .unrunnable:
+      .outputLost, .stdinUnread, .invalidTask, .callerGone, .unrunnable:
       includingThisOne ? task.attempt : task.attempt - 1
     }
   }
@@ -80,13 +80,13 @@ package final class AttemptResult {
 
   private var hasOversizedOutput: Bool { output.count > CommandOutput.maxCapturedStdoutSize }
 
-  /// Why the task cannot count as done even if its command has succeeded; nil if nothing is wrong with the run.
-  var fault: String? {
-    if let undoneReason { return undoneReason }
+  /// The result that takes the place of a success; nil if nothing is wrong with the run.
+  var fault: RunResult? {
+    if let undoneResult { return undoneResult }
     if hasOversizedOutput {
-      return "its output has more than \(CommandOutput.maxCapturedStdoutSize >> 20) MiB"
+      return .invalidTask("its output has more than \(CommandOutput.maxCapturedStdoutSize >> 20) MiB")
     }
-    return outputFileError.map { "its output file is incomplete: \($0.description)" }
+    return outputFileError.map { .invalidTask("its output file is incomplete: \($0.description)") }
   }
 
   /// Replaces the command's result before the decision, so that the task is requeued without using an attempt.
@@ -98,9 +98,9 @@ package final class AttemptResult {
     self.isProbe = isProbe
   }
 
-  /// Records the planner's verdict, and drops an output that is too large to publish.
+  /// Records the planner's verdict, and drops an output that is too large to publish, or is not about the task.
   func apply(_ verdict: Planner.Verdict) {
-    if hasOversizedOutput { output = [] }
+    if hasOversizedOutput || verdict.runResult == .stdinUnread { output = [] }
     runResult = verdict.runResult
     decide(verdict.decision, isProbe: verdict.isProbe)
   }

@@ -50,7 +50,8 @@ final class Shutdown {
 
   /// Begins the shutdown, or records a further reason for it.
   ///
-  /// The first failure replaces any other reason, and a signal replaces a limit that was reached.
+  /// The first failure replaces any other reason. An unread task replaces any reason but a failure, because the user must
+  /// learn why that task is not done. A signal replaces a limit that was reached.
   func begin(_ newReason: StopReason) {
     timer.setNeedsAnotherPass()
     let isFirstReason = reason == nil
@@ -65,9 +66,9 @@ final class Shutdown {
       if let gracePeriod { graceDeadline = timer.currentTime() + gracePeriod }
     }
 
-    let isFirstFailure = newReason.isFailure && reason?.isFailure != true
+    let isMoreSevere = (newReason.isFailure || newReason == .stdinUnread) && reason?.isFailure != true
     let isSignalAfterLimit = isFirstSignal && reason == .limitReached
-    if isFirstReason || isFirstFailure || isSignalAfterLimit { reason = newReason }
+    if isFirstReason || isMoreSevere || isSignalAfterLimit { reason = newReason }
     if isFirstReason || isFirstSignal { unhandledReasons.append(newReason) }
   }
 

@@ -13,6 +13,8 @@ package enum StopReason: Equatable, Sendable {
   ///
   /// This is no failure, so that `DeliveryLimitGuard` protects the task although a supervisor keeps restarting the worker.
   case unreplacedField(placeholder: String)
+  /// A command has succeeded without reading its task; see `UnreadStdinRule`.
+  case stdinUnread
   /// The command cannot be run; `isTemporary` if memory or processes are short, or the program's file is being written.
   case unrunnable(String, isTemporary: Bool)
   /// An error of the broker that a new connection would not fix, or that has lasted too long.
@@ -21,7 +23,7 @@ package enum StopReason: Equatable, Sendable {
   /// Whether the worker can do nothing more for its tasks, and so does not wait for redeliveries.
   var isFailure: Bool {
     switch self {
-    case .signal, .limitReached, .tooManyFailures, .countTimedOut, .unreplacedField: false
+    case .signal, .limitReached, .tooManyFailures, .countTimedOut, .unreplacedField, .stdinUnread: false
     case .unrunnable, .failure: true
     }
   }

@@ -55,16 +55,31 @@ struct CommandAdvice {
   /// Only the run can judge a script that takes whatever arguments there are, because many such scripts are wrappers.
   var unreadStdinReason: String? {
     guard isStdinInDoubt, let script, case .all(let arguments) = script.missingArgument else { return nil }
-    return "the script uses \(arguments), and has not read the task on its stdin "
-      + "(\(argumentAdvice(for: script)); \(Self.overrideAdvice))"
+    return
+      "the script uses \(arguments), and has not read the task on its stdin; it has succeeded, so a retry "
+      + "repeats its work (\(argumentAdvice(for: script)); \(Self.overrideAdvice))"
+  }
+
+  /// Why a worker in an interactive shell has stopped after a command had succeeded without reading its task.
+  var reasonForStopAtUnreadTask: String {
+    var cure: String = "to pass it as an argument, use --argument"
+    if let script, script.missingArgument != nil {
+      cure = argumentAdvice(for: script)
+    } else if let script, script.isInline, script.shellScript != nil {
+      cure += " -- sh -c '... \"$1\"' sh"
+    }
+    let fate: String = work.worker.acksAfterRun ? "requeued" : "parked"
+    return "the command has run without reading its task from stdin, so the task is \(fate) "
+      + "(\(cure); \(Self.overrideAdvice))"
   }
 
   private var passesTaskAsArgument: Bool {
     work.command.passesBodyAsArgument || work.command.replacesPlaceholders
   }
   /// Whether a process gets its task only on stdin, and neither `--stdin` nor a result line says that it is read there.
-  private var isStdinInDoubt: Bool {
+  var isStdinInDoubt: Bool {
     !passesTaskAsArgument && !work.command.alsoPassesBodyOnStdin && work.residentFormat == nil
+      && !work.runsTasksInShell
   }
   private var hasTaskOnInput: Bool { !passesTaskAsArgument || work.command.alsoPassesBodyOnStdin }
 

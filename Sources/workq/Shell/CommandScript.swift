@@ -112,7 +112,9 @@ struct CommandScript {
     case .shell(let script):
       let argumentCount = trailingWords.count - (isInline ? 1 : 0)
       guard argumentCount <= 0, !script.mayRunWithoutArguments else { return nil }
-      return script.requiredArgument.map { $0 == "$1" ? .first($0) : .all($0) }
+      guard script.requiredArgument == "$1" else { return script.requiredArgument.map(ArgumentUse.all) }
+      // A script that needs `$1` is refused without a run, so only its text can show that it may read stdin instead.
+      return script.namesStandardInput ? nil : .first("$1")
     case .other(let language, let text):
       let readsStdin = language.stdinExpressions.contains { text.contains($0.utf8) }
       guard trailingWords.isEmpty, !readsStdin else { return nil }

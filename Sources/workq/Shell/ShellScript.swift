@@ -139,10 +139,11 @@ struct ShellScript {
   }
 
   private var readsInput: Bool {
-    let namesStandardInput = ["/dev/stdin", "/fd/0", "<&0"].contains { text.contains($0.utf8) }
-    return namesStandardInput
-      || commandsWithScriptInput.contains { $0.copiesInput || Self.isReadOfStandardInput($0) }
+    commandsWithScriptInput.contains { $0.copiesInput || Self.isReadOfStandardInput($0) }
   }
+
+  /// Whether the script names its stdin, as one does that reads either the file `$1` or /dev/stdin.
+  var namesStandardInput: Bool { ["/dev/stdin", "/fd/0", "<&0"].contains { text.contains($0.utf8) } }
 
   /// The commands whose stdin is the script's, including those in functions that are called with it.
   private var commandsWithScriptInput: [ShellCommand] {

@@ -1,12 +1,21 @@
 internal import Glibc
 
-/// Reads the window size of a terminal.
+/// Reads the window size of a terminal, and the place of this process in the terminal's session.
 enum Terminal {
   private static let defaultColumns: Int = 80
   private static let defaultRows: Int = 24
 
   /// The number of columns of the terminal on stdout, or nil if stdout is not a terminal.
   static var stdoutWidth: Int? { Console.stdoutIsTerminal ? size(of: STDOUT_FILENO).columns : nil }
+
+  /// Whether a shell with job control has started this process, or the script that runs it.
+  ///
+  /// Such a shell leads the session, and gives each job a process group of its own. A pseudo-terminal of a CI has no job
+  /// control, and in a container, the session belongs to process 1.
+  static var isJobOfInteractiveShell: Bool {
+    let session: pid_t = getsid(0)
+    return getpgrp() != session && session != 1
+  }
 
   /// Returns the size of the terminal on a descriptor, or a default size if the size is unknown.
   static func size(of descriptor: Int32) -> (columns: Int, rows: Int) {

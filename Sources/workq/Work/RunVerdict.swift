@@ -48,6 +48,8 @@ struct RunVerdict {
     switch findings.reason {
     case .unreplacedField(let placeholder):
       WorkerRefusal.failure(forUnreplaced: placeholder, settings: settings)
+    case .stdinUnread:
+      Failure(.usage, message: CommandAdvice(settings).reasonForStopAtUnreadTask)
     case .unrunnable(let cause, let isTemporary):
       Failure(isTemporary ? .temporaryFailure : .configuration, message: "\(cause); its task is requeued")
     case .tooManyFailures(let taskCount):

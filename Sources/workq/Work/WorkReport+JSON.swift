@@ -224,7 +224,7 @@ extension WorkReport {
     var object: JSONObject = [.event: "stopping", .tasks: runningCount, .released: releasedCount]
     switch reason {
     case .signal(let signal): object[.signal] = signal
-    case .limitReached, .tooManyFailures, .countTimedOut, .unreplacedField: break
+    case .limitReached, .tooManyFailures, .countTimedOut, .unreplacedField, .stdinUnread: break
     case .unrunnable(let reason, _): object[.error] = reason
     case .failure(let error): object[.error] = error.detailWithRemedy
     }

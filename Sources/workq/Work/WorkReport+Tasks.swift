@@ -45,6 +45,8 @@ extension WorkReport {
     let consequence =
       (orphanedSuffix(for: result) ?? "; \(decisionText(for: result))") + task.outputFileSuffix
     if runResult == .interrupted { return "stopped after \(duration)\(consequence)" }
+    // The worker's last line explains this result.
+    if runResult == .stdinUnread { return "not read by the command\(consequence)" }
     if runResult == .timedOutInStall || runResult == .outputLost {
       return "\(runResult.description)\(consequence)"
     }

@@ -229,7 +229,7 @@ struct WorkReport {
     }
     switch reason {
     case .signal: console.warning(message)
-    case .tooManyFailures, .countTimedOut, .unreplacedField, .unrunnable, .failure:
+    case .tooManyFailures, .countTimedOut, .unreplacedField, .stdinUnread, .unrunnable, .failure:
       // The reason is printed when the worker exits, so this message is needed only if it mentions tasks.
       if runningCount + releasedCount > 0 { console.warning(message) }
     case .limitReached: console.debug(message)

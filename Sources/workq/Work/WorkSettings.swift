@@ -301,11 +301,11 @@ struct WorkSettings: Equatable {
       command.outputMode = .files(in: try Self.prepare(outputDirectory: outputDirectory))
     }
     if let directory = Environment["TMPDIR"] { command.temporaryDirectory = directory }
-    // A command that opens stdin again by its path gets a file offset of its own, so workq would not see its reads.
-    let reopensStdin = settings.operands.contains { $0.contains("/dev/stdin") || $0.contains("/fd/0") }
-    let showsNotes = Console.stderrIsTerminal && !settings.output.isQuiet
     command.unreadStdinReason = advice.unreadStdinReason
-    command.detectsUnreadStdin = (showsNotes || command.unreadStdinReason != nil) && !reopensStdin
+    if advice.isStdinInDoubt, Console.stderrIsTerminal {
+      let note: Command.Options.UnreadStdinResponse? = settings.output.isQuiet ? nil : .note
+      command.unreadStdinResponse = Terminal.isJobOfInteractiveShell ? .stop : note
+    }
     command.newlineRequirement = advice.newlineRequirement
     return command
   }

@@ -47,6 +47,7 @@ import Testing
     try expect(reason([], command), equals: nil)
     let reason = try #require(try advice([], command).unreadStdinReason)
     #expect(reason.contains("the script uses \(arguments), and has not read the task"))
+    #expect(reason.contains("it has succeeded, so a retry repeats its work"))
     #expect(reason.contains("use --argument --stdin"))
     for option in ["--stdin", "--argument", "--resident"] {
       try expect(advice([option], command).unreadStdinReason, equals: nil)
@@ -73,7 +74,7 @@ import Testing
     "set -e; x=$(read -r line; echo $line)", "set -e; if [ -t 0 ]; then read -r answer; fi; date",
     "set -e; test -t 0 && read -r answer; date", "exec 2> >(while read x; do :; done); cat",
     "log() { while read x; do :; done; }; sort > >(log) 2> >(log)", "tee >(while read x; do :; done)",
-    #"cp /proc/self/fd/0 out "$@""#,
+    #"cp /proc/self/fd/0 "out$1""#, #"if [ -n "$1" ]; then f=$1; else f=/dev/stdin; fi; sort "$f""#,
   ])
   func `a script that can find its task, or needs none, is left alone`(script: String) throws {
     let advice = try advice([], ["bash", "-c", script])

@@ -138,7 +138,11 @@ import Testing
     try expect(drain("\(queue).failed").map(\.text), equals: ["a", "b"])
   }
 
-  @Test(arguments: [([], #"sort "$@"; true"#, "a\n"), (["--stdin"], #"echo b "$@""#, "b\n")])
+  @Test(arguments: [
+    ([], #"sort "$@"; true"#, "a\n"), (["--stdin"], #"echo b "$@""#, "b\n"),
+    ([], #"sort /dev/stdin "$@"; true"#, "a\n"), ([], #"cp /proc/self/fd/0 /dev/stdout "$@"; true"#, "a"),
+    ([], #"gzip "$@" | gunzip"#, "a"),
+  ])
   func `such a script has done a task that it has read, or if --stdin says so`(
     options: [String], script: String, output: String
   ) throws {

@@ -89,7 +89,7 @@ final class BatchRunner: CommandRunner {
       log.record(
         AttemptResult(
           of: task, runResult: runResult, line: line, duration: duration, usage: usage,
-          outputFileError: fileError, undoneReason: process.undoneReason))
+          outputFileError: fileError, undoneResult: process.undoneResult))
     }
 
     if pool.isSuccess(runResult), !tasksWithoutLine.isEmpty {
@@ -98,7 +98,7 @@ final class BatchRunner: CommandRunner {
         log.record(
           AttemptResult(
             of: task, runResult: runResult, duration: duration, usage: usage, output: output,
-            batchOutput: batchOutput, outputFileError: fileError, undoneReason: process.undoneReason))
+            batchOutput: batchOutput, outputFileError: fileError, undoneResult: process.undoneResult))
       }
       return
     }

@@ -42,7 +42,7 @@ final class PerTaskRunner: CommandRunner {
         AttemptResult(
           of: task, runResult: process.result, line: line, duration: process.duration,
           usage: process.child.usage, stderr: process.child.output.stderrExcerpt, output: output,
-          outputFileError: process.child.output.file?.writeError, undoneReason: process.undoneReason))
+          outputFileError: process.child.output.file?.writeError, undoneResult: process.undoneResult))
     }
   }
 }

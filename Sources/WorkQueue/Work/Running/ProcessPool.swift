@@ -23,7 +23,7 @@ final class ProcessPool {
   private var startCount: Int = 0
   /// The files of successful commands that a stall has kept open until after their results, unless they are complete now.
   private var lateFiles: [OutputFile] = []
-  private var hasReportedUnreadInput: Bool = false
+  private var unreadStdinRule: UnreadStdinRule
   private var hasReportedEmptyOutput: Bool = false
 
   init(command options: Command.Options, environment: WorkerEnvironment, sourceBroker: SourceBroker) {
@@ -31,6 +31,7 @@ final class ProcessPool {
     backgroundRule = BackgroundRule(environment: environment)
     passedBroker = options.needsBrokerURL ? sourceBroker : nil
     command = Command(options)
+    unreadStdinRule = UnreadStdinRule(options)
     if case .files(let path) = options.outputMode {
       outputDirectory = OutputDirectory(path) {
         environment.report(.outputFileFailed($0, reason: $1.description))
@@ -192,11 +193,9 @@ final class ProcessPool {
   /// command has not read its task, or has printed nothing for the next queue.
   func collectOutput(of process: TaskProcess) -> [UInt8] {
     let output = process.child.output.capturedStdout(upTo: CommandOutput.maxCapturedStdoutSize + 1)
-    guard process.result == .exited(0), process.undoneReason == nil else { return output }
-    if !hasReportedUnreadInput, process.child.isStdinUnread {
-      hasReportedUnreadInput = true
-      environment.report(.stdinUnread)
-    }
+    guard process.result == .exited(0), process.undoneResult == nil else { return output }
+    let needsNote: Bool = unreadStdinRule.takeNote(about: process)
+    if needsNote { environment.report(.stdinUnread) }
     if !hasReportedEmptyOutput, let nextQueue = environment.options.outputRouting.nextQueue, output.isEmpty {
       hasReportedEmptyOutput = true
       environment.report(.emptyOutput(nextQueue: nextQueue))
@@ -230,7 +229,7 @@ final class ProcessPool {
         lateFiles.removeAll { $0.isClosed && !$0.isIncomplete }
         lateFiles.append(file)
       }
-      process.undoneReason = unreadStdinReason(of: process)
+      process.undoneResult = unreadStdinRule.judge(process, beside: supervisor.live)
       if process.killedLeftovers != nil { judgeKilledLeftovers(of: process) }
     }
     assert(
@@ -241,16 +240,12 @@ final class ProcessPool {
 
   private func judgeKilledLeftovers(of process: TaskProcess) {
     if let reason = backgroundRule.undoneReason(of: process) {
-      process.undoneReason = reason
+      // A stop comes first, because it keeps the further tasks from being parked, too.
+      if process.undoneResult != .stdinUnread { process.undoneResult = .invalidTask(reason) }
       environment.report(.killedBackgroundProcesses(process.anyTask))
     } else if backgroundRule.needsWarning(process) {
       environment.report(.killedBackgroundProcesses(nil))
     }
-  }
-
-  private func unreadStdinReason(of process: TaskProcess) -> String? {
-    guard let reason = command.options.unreadStdinReason, process.child.isStdinUnread else { return nil }
-    return reason
   }
 
   /// Returns how a command has ended, where the result line of a single task replaces the exit status.

@@ -19,8 +19,8 @@ final class TaskProcess: CommandRun {
   /// The task because of which the process was terminated or has exited, and which therefore gets the process's
   /// failure.
   var blamedTask: HeldTask?
-  /// Why the tasks of a finished process are parked even if they have succeeded; nil if a success counts.
-  var undoneReason: String?
+  /// The result that replaces a success, because the finished process has not done its tasks; nil if a success counts.
+  var undoneResult: RunResult?
 
   /// A cache of how many bytes the process has read from its stdin pipe, which takes a system call to find out.
   private var consumedByteCount: UInt64 = 0

@@ -356,9 +356,11 @@ final class TaskScheduler {
     }
     assert(abortedCount <= begunCount, "an attempt has one result")
     let isProbe = throttle.isProbe(task.number)
-    let saysWhetherCommandWorks = task.hasStarted && !result.runResult.isInconclusive
     let policyDecision = settler.finishAttempt(result, isProbe: isProbe)
-    guard saysWhetherCommandWorks else { return throttle.forgetProbe(task.number) }
+    guard task.hasStarted, !result.runResult.isInconclusive else {
+      if result.runResult == .stdinUnread { stopWithoutFurtherStarts(for: .stdinUnread) }
+      return throttle.forgetProbe(task.number)
+    }
     if policyDecision != .ack { countFailure(of: task) }
     updateThrottle(after: task, policyDecision: policyDecision, isProbe: isProbe)
   }
@@ -390,8 +392,12 @@ final class TaskScheduler {
     task.queue.counts.failedAttempts += 1
     let failureCount = environment.queues.reduce(0) { $0 + $1.counts.failedAttempts }
     guard failureCount == environment.options.maxFailures else { return }
-    shutdown.begin(.limitReached)
-    // Unlike at other limits, a batch that is still filling must not start.
+    stopWithoutFurtherStarts(for: .limitReached)
+  }
+
+  /// Begins the shutdown, and requeues even a batch that is still filling, which a limit such as `--count` would start.
+  private func stopWithoutFurtherStarts(for reason: StopReason) {
+    shutdown.begin(reason)
     runner.stopAccepting(releasingUnstarted: true)
   }
 

@@ -104,7 +104,7 @@ struct Planner {
     }
     var runResult = result.runResult
     if let fault = result.fault, policyDecision(of: runResult) == .ack {
-      runResult = .invalidTask(fault)
+      runResult = fault
     }
     let byPolicy = policyDecision(of: runResult)
 
@@ -115,6 +115,8 @@ struct Planner {
     {
       decision = .park
     }
+    // With `--no-ack`, a task that is released after its run is lost.
+    if runResult == .stdinUnread, task.ackState == .ackedAtStart { decision = .park }
     // A cancelled task must not run again, even if it failed by itself before the signal reached it.
     if task.isCancelled, decision != .ack, decision != .release { decision = .park }
     // Deleting a queue deletes its tasks, and a copy would bring this task back.
