@@ -42,14 +42,25 @@ extension Command {
 
     /// What a script needs that reads its stdin with the shell's `read`, which fails on a line without a newline.
     package struct NewlineRequirement: Equatable, Sendable {
+      /// What the worker does if such a line has no newline.
+      package enum Remedy: Equatable, Sendable {
+        case append
+        case park(reason: String)
+      }
+
       /// Whether the script has a loop; otherwise it reads only the first line in this way.
       let coversAllLines: Bool
-      /// Why a task is parked if such a line has no newline.
-      let reason: String
+      let remedy: Remedy
 
-      package init(coversAllLines: Bool, reason: String) {
+      package init(coversAllLines: Bool, remedy: Remedy) {
         self.coversAllLines = coversAllLines
-        self.reason = reason
+        self.remedy = remedy
+      }
+
+      /// Returns whether `read` would meet a line of a body that has no newline.
+      func isViolated(by body: [UInt8]) -> Bool {
+        let newline: UInt8 = UInt8(ascii: "\n")
+        return !body.isEmpty && (coversAllLines ? body.last != newline : !body.contains(newline))
       }
     }
 

@@ -40,14 +40,20 @@ struct CommandAdvice {
 
   /// The newlines without which the script would miss a line of its task; nil if it needs none.
   var newlineRequirement: Command.Options.NewlineRequirement? {
-    guard isStdinInDoubt, let shell = script?.shellScript, shell.skipsUnterminatedLine else { return nil }
+    guard hasTaskOnInput, work.residentFormat == nil, let shell = script?.shellScript,
+      shell.skipsUnterminatedLine
+    else { return nil }
+    // A newline does not end a record of `read -d`, and after `break`, another program could get it as part of its data.
+    guard shell.readsToOtherDelimiter || shell.mayLeaveReadLoopEarly else {
+      return Command.Options.NewlineRequirement(coversAllLines: shell.hasReadLoop, remedy: .append)
+    }
+    guard isStdinInDoubt else { return nil }
     let problem = shell.hasReadLoop ? "'while read' skips a last line" : "'read' fails on a last line"
     let cure = "write: \(shell.hasReadLoop ? "while " : "")read -r line || [ -n \"$line\" ]"
+    let reason =
+      "the task has no final newline, and the script's \(problem) without one (\(cure); \(Self.overrideAdvice))"
     return Command.Options.NewlineRequirement(
-      coversAllLines: shell.hasReadLoop,
-      reason:
-        "the task has no final newline, and the script's \(problem) without one (\(cure); \(Self.overrideAdvice))"
-    )
+      coversAllLines: shell.hasReadLoop, remedy: .park(reason: reason))
   }
 
   /// Why a task is not done if the script succeeds without reading its stdin; nil if the script may ignore its task.

@@ -18,11 +18,18 @@ struct ShellCommand {
   var hasAmpersandRedirection: Bool = false
   /// The name of the function whose body contains the command.
   var enclosingFunction: String?
+  /// The innermost loop whose condition or body contains the command, as the position of that loop among the tokens.
+  var enclosingLoop: Int?
 
   var name: String { words.first ?? "" }
 
   /// Whether the command is a `cat` that copies its inherited stdin to stdout.
   var copiesInput: Bool {
     inheritsInput && name == "cat" && words.dropFirst().allSatisfy { $0 == "-" || $0 == "/dev/stdin" }
+  }
+
+  /// Returns whether the command has one of some short options, alone or joined with others.
+  func hasOption(anyOf letters: String) -> Bool {
+    words.contains { $0.hasPrefix("-") && $0.contains(where: letters.contains) }
   }
 }

@@ -96,7 +96,13 @@ struct ShellParser {
   private mutating func parseCompoundCommand(keyword: String, terminator: String) -> [ShellCommand] {
     // `for name; do` and `for name do` iterate over "$@".
     let iteratesOverArguments = keyword == "for" && nextText != "(" && word(at: 1) != "in"
+    let position: Int = tokens.startIndex
     var commands = parseList(until: terminator, keyword: keyword)
+    if terminator == "done" {
+      for index in commands.indices where commands[index].enclosingLoop == nil {
+        commands[index].enclosingLoop = position
+      }
+    }
     if iteratesOverArguments { commands.insert(ShellCommand(parameters: ["@"]), at: 0) }
     let hasRedirection = !tokens.isEmpty && nextText == nil
     guard hasRedirection else { return commands }

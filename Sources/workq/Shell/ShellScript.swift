@@ -95,8 +95,27 @@ struct ShellScript {
   var skipsUnterminatedLine: Bool { hasReadLoop || dependsOnStatusOfLastRead }
 
   /// Whether the script has a loop that ends as soon as a `read` of stdin fails.
-  var hasReadLoop: Bool {
-    commandsWithScriptInput.filter(Self.needsNewline).contains { command in
+  var hasReadLoop: Bool { !readsThatEndLoops.isEmpty }
+
+  /// Whether a `read` of stdin has the option `-d`, which replaces the newline as its delimiter.
+  var readsToOtherDelimiter: Bool {
+    commandsWithScriptInput.filter(Self.isReadOfStandardInput).contains { $0.hasOption(anyOf: "d") }
+  }
+
+  /// Whether a `break` can end a loop over the lines of stdin before the end of the input.
+  var mayLeaveReadLoopEarly: Bool {
+    readsThatEndLoops.contains { read in
+      // `break 2` may stand in an inner loop.
+      let breakCount: Int = commands.count {
+        $0.name == "break" && ($0.enclosingLoop == read.enclosingLoop || $0.words.count > 1)
+      }
+      // The `break` of `read line || break` runs only at the end of the input.
+      return breakCount > (read.fallbackCommandName == "break" ? 1 : 0)
+    }
+  }
+
+  private var readsThatEndLoops: [ShellCommand] {
+    commandsWithScriptInput.filter(Self.needsNewline).filter { command in
       guard let fallback = command.fallbackCommandName else { return command.testedBy == "while" }
       return fallback == "break"
     }
@@ -134,8 +153,7 @@ struct ShellScript {
 
   private static func needsNewline(_ command: ShellCommand) -> Bool {
     // With -n or -N, `read` returns after a number of characters, and needs no newline.
-    isReadOfStandardInput(command)
-      && !command.words.contains { $0.hasPrefix("-") && $0.contains(where: "nN".contains) }
+    isReadOfStandardInput(command) && !command.hasOption(anyOf: "nN")
   }
 
   private var readsInput: Bool {
@@ -161,7 +179,6 @@ struct ShellScript {
 
   private static func isReadOfStandardInput(_ command: ShellCommand) -> Bool {
     // The option -u names another descriptor.
-    let readsOtherDescriptor = command.words.contains { $0.hasPrefix("-") && $0.contains("u") }
-    return ["read", "mapfile", "readarray"].contains(command.name) && !readsOtherDescriptor
+    ["read", "mapfile", "readarray"].contains(command.name) && !command.hasOption(anyOf: "u")
   }
 }

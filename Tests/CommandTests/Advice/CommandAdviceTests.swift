@@ -91,14 +91,32 @@ import Testing
     #"while IFS=$(printf '\t') read a b; do :; done"#,
     "while :; do if ! read x; then break; fi; done", "x=$(while read y; do echo $y; done)",
     "while read x; do :; done > >(tee log)", "sort <(while read x; do echo $x; done)",
+    "while read x; do for try in 1 2; do curl $x && break; done; done",
+    "until ping; do a && break; done; while read x; do :; done",
   ])
   func `a loop that reads lines from stdin would skip a task without a newline`(script: String) throws {
     let command = ["bash", "-c", script]
     try expect(reason([], command), equals: nil)
-    try expect(advice([], command).newlineRequirement?.coversAllLines, equals: true)
-    for option in ["--stdin", "--argument", "--resident"] {
+    let appending = Command.Options.NewlineRequirement(coversAllLines: true, remedy: .append)
+    for options in [[], ["--stdin"], ["--argument", "--stdin"]] {
+      try expect(advice(options, command + ["bash"]).newlineRequirement, equals: appending)
+    }
+    for option in ["--argument", "--resident"] {
       try expect(advice([option], command + ["bash"]).newlineRequirement, equals: nil)
     }
+  }
+
+  @Test(arguments: [
+    "while read -r -d '' x; do :; done", "while IFS= read -rd, x; do :; done", "set -e; read -d '' x",
+    #"while read x; do [ -z "$x" ] && break; done; cat"#, "while :; do read x || break; a || break; done",
+    "while read x; do for i in 1 2; do break 2; done; done",
+    "while read x; do case $x in '') break ;; esac; done",
+  ])
+  func `a task without a newline is parked where appending one could be wrong`(script: String) throws {
+    let command = ["bash", "-c", script]
+    let requirement = try #require(try advice([], command).newlineRequirement)
+    #expect(requirement.remedy != .append)
+    try expect(advice(["--stdin"], command).newlineRequirement, equals: nil)
   }
 
   @Test(arguments: [
@@ -111,7 +129,7 @@ import Testing
   func `a single read whose status counts needs a newline`(option: String, script: String) throws {
     let requirement = try #require(try advice([], ["sh", option, script]).newlineRequirement)
     #expect(!requirement.coversAllLines)
-    #expect(requirement.reason.contains("'read' fails"))
+    #expect(requirement.remedy == .append)
   }
 
   @Test func `finds the option -e in the first line of a script`() throws {

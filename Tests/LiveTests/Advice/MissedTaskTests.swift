@@ -5,6 +5,8 @@ import Testing
 /// A worker keeps the tasks that its command would finish without seeing them.
 @Suite(.live) struct MissedTaskTests {
   private static let readLoop: String = #"while read -r file; do echo "got $file"; done"#
+  private static let breakingLoop: String =
+    #"while read -r file; do [ "$file" ] || break; echo "got $file"; done"#
   private static let argumentLoop: String = #"for file in "$@"; do echo "got $file"; done"#
   private static let newlineReason: String = "'while read' skips a last line without one"
 
@@ -78,12 +80,32 @@ import Testing
 
   // MARK: One task
 
+  @Test(arguments: ["classic", "quorum"], [[], ["--stdin"], ["--no-ack"], ["--batch", "9"]])
+  func `'while read' gets the newline that a task lacks`(type: String, options: [String]) throws {
+    try publish(bodies: "a\n", "b", "c\nd", type: type)
+    let result = try worker(queue, ["--drain", "--quiet"] + options, script: Self.readLoop).succeed()
+    #expect(result.outputLines.sorted() == ["got a", "got b", "got c", "got d"])
+    #expect(result.error == "")
+    try expectEmpty(queue)
+  }
+
+  @Test(arguments: [
+    (#"set -e; read -r a; echo "<$a>"; wc -c"#, "a", "<a>\n0\n"),
+    (#"set -e; read -r a; echo "<$a>"; wc -c"#, "a\nbc", "<a>\n2\n"), ("wc -c", "abc", "3\n"),
+  ])
+  func `a single read gets a newline only if it would fail, and other programs get the exact bytes`(
+    script: String, body: String, output: String
+  ) throws {
+    try publish(bodies: body)
+    try expect(worker(queue, ["--drain", "--quiet"], script: script).succeed().output, equals: output)
+  }
+
   @Test(arguments: ["classic", "quorum"], [["--quiet"], ["--no-ack"]])
-  func `'while read' gets only the tasks that end with a newline, and the others are parked`(
+  func `a loop with 'break' gets only the tasks that end with a newline, and the others are parked`(
     type: String, options: [String]
   ) throws {
     try publish(bodies: "a\n", "b", "c\n", type: type)
-    let result = try worker(queue, ["--drain"] + options, script: Self.readLoop).run()
+    let result = try worker(queue, ["--drain"] + options, script: Self.breakingLoop).run()
     #expect(result.status == 1)
     #expect(result.output == "got a\ngot c\n")
     #expect(result.error.contains(Self.newlineReason), "\(result.error)")
@@ -93,7 +115,7 @@ import Testing
 
   @Test func `a dry run names the task that 'while read' would skip`() throws {
     try publish(bodies: "a\n", "b")
-    let result = try worker(queue, ["--dry-run", "--quiet"], script: Self.readLoop).run()
+    let result = try worker(queue, ["--dry-run", "--quiet"], script: Self.breakingLoop).run()
     #expect(result.status == 1)
     #expect(result.error.contains("would park 'b': the task has no final newline"), "\(result.error)")
   }
@@ -103,7 +125,7 @@ import Testing
     body: String, output: String
   ) throws {
     try publish(bodies: body)
-    let result = try worker(queue, ["--drain", "--batch", "9"], script: Self.readLoop).run()
+    let result = try worker(queue, ["--drain", "--batch", "9"], script: Self.breakingLoop).run()
     #expect(result.output == output)
     #expect(result.error.contains(Self.newlineReason) == output.isEmpty, "\(result.error)")
   }
@@ -111,7 +133,8 @@ import Testing
   @Test(arguments: [
     ([], #"set -e; read -r a; sed "s/^/$a /""#, "top b"),
     ([], #"while read -r line || [ -n "$line" ]; do echo "$line"; done"#, "top\nb\n"),
-    (["--stdin"], #"while read -r line; do :; done; echo "$line""#, "b\n"),
+    (["--stdin"], #"while read -r line; do echo "$line"; done; [ -z "$line" ] || echo "$line""#, "top\nb\n"),
+    (["--stdin"], "while read -r line; do break; done; cat", "b"),
   ])
   func `a script that can read an unterminated task runs`(options: [String], script: String, output: String)
     throws

@@ -33,10 +33,10 @@ struct InputBuilder {
 
   /// Returns why the command cannot get a body on its stdin, as an argument or as a command line; nil if it can.
   func validationError(for body: [UInt8]) -> RunResult? {
-    if let requirement = options.newlineRequirement, reachesStdinUnterminated(body),
-      requirement.coversAllLines || !body.contains(UInt8(ascii: "\n"))
+    if let requirement = options.newlineRequirement, case .park(let reason) = requirement.remedy,
+      requirement.isViolated(by: body), reachesStdinUndelimited(body)
     {
-      return .invalidTask(requirement.reason)
+      return .invalidTask(reason)
     }
     let isShell = options.program == .shell
     guard isShell || options.passesBodyAsArgument || options.replacement == .body else { return nil }
@@ -44,9 +44,9 @@ struct InputBuilder {
       for: body, subject: "the task", role: isShell ? "a command line" : "an argument")
   }
 
-  private func reachesStdinUnterminated(_ body: [UInt8]) -> Bool {
+  private func reachesStdinUndelimited(_ body: [UInt8]) -> Bool {
     // A NUL ends a record for `read -d ''`.
-    guard let last = body.last, last != UInt8(ascii: "\n"), last != 0 else { return false }
+    guard body.last != 0 else { return false }
     guard case .batch(let format, _, _) = options.mode else { return true }
     // A batch terminates each task, except one that its format cannot represent, which runs alone.
     return format.validationError(for: body) != nil
@@ -69,18 +69,26 @@ struct InputBuilder {
     var arguments = options.replacesPlaceholders ? try expandedArguments(for: body) : sharedArguments
     if options.passesBodyAsArgument { arguments += Placeholders.droppingTrailingNewline(body) + [0] }
     if options.program == .shell { arguments += body + [0] }
-    return Input(arguments: arguments, stdin: options.hasBodyOnStdin ? body : [])
+    return Input(arguments: arguments, stdin: options.hasBodyOnStdin ? stdin(for: body) : [])
+  }
+
+  /// Returns the exact bytes of a body, followed by a newline only if the script's `read` needs one.
+  private func stdin(for body: [UInt8]) -> [UInt8] {
+    guard let requirement = options.newlineRequirement, requirement.remedy == .append,
+      requirement.isViolated(by: body)
+    else { return body }
+    return body + [UInt8(ascii: "\n")]
   }
 
   /// Returns the input for several tasks, none of which may have a `validationError(for:)`.
   ///
-  /// If the batch has only one task, and `format` cannot represent that task, stdin has the unchanged body.
+  /// If the batch has only one task, and `format` cannot represent that task, stdin is as for a single task.
   func input(forBatch tasks: [some CommandTask], format: TaskFormat) -> Input {
     let bodies = tasks.map(\.message.body)
     var stdin: [UInt8] = []
     if options.hasBodyOnStdin {
       if bodies.count == 1, format.validationError(for: bodies[0]) != nil {
-        stdin = bodies[0]
+        stdin = self.stdin(for: bodies[0])
       } else {
         stdin.reserveCapacity(bodies.reduce(0) { $0 + $1.count + 1 })
         for (index, task) in tasks.enumerated() { format.append(task, number: index + 1, to: &stdin) }
