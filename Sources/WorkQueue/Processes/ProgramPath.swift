@@ -29,12 +29,13 @@ package enum ProgramPath {
 
   /// Returns advice for the user about a program that could not be executed.
   ///
-  /// For `ENOENT`, the advice names a missing interpreter or shell, or says where the program was looked for.
-  package static func hint(for name: [UInt8], error: SystemError) -> String? {
+  /// For `ENOENT`, the advice names a missing interpreter or shell, or says where the program was looked for. If the name
+  /// is a command line, the advice shows `shellOperands` after `sh -c`, or else the word LINE.
+  package static func hint(for name: [UInt8], error: SystemError, shellOperands: String? = nil) -> String? {
     // A command line can cause each of these errors, such as EACCES if PATH has a directory that the user may not search.
     let isLookupError: Bool = [ENOENT, ENOTDIR, ENAMETOOLONG, EACCES].contains(error.code)
     if isLookupError, !candidatePaths(for: name).contains(where: isRegularFile),
-      let hint = shellHint(for: name)
+      let hint = shellHint(for: name, operands: shellOperands ?? "'LINE'")
     {
       return hint
     }
@@ -62,12 +63,12 @@ package enum ProgramPath {
   }
 
   /// Returns advice about the name of a missing program, if a shell would understand that name.
-  private static func shellHint(for name: [UInt8]) -> String? {
+  private static func shellHint(for name: [UInt8], operands: String) -> String? {
     let words: [ArraySlice<UInt8>] = name.split(separator: UInt8(ascii: " "))
     // Debian's sh is dash, which has no `source`.
     let shell: String = words.contains { $0.elementsEqual("source".utf8) } ? "bash" : "sh"
     let needsShell =
-      "a command line needs a shell: \(shell) -c 'LINE'; if each task is a command line, use --shell"
+      "a command line needs a shell: \(shell) -c \(operands); if each task is a command line, use --shell"
     guard let firstWord = words.first else { return nil }
     // A directory such as "year=2024" or "my scripts" shows that the name is a mistyped path.
     let firstComponent: [UInt8] = Array(name.prefix { $0 != slash })

@@ -8,6 +8,8 @@ internal import WorkQueue
 struct CommandAdvice {
   /// The end of the advice on a mistake that may be none.
   static let overrideAdvice: String = "if the command is right, add --stdin"
+  /// Without `|| exit`, only the last task would decide the status of a batch.
+  private static let batchLoopAdvice: String = "loop over \"$@\": for task in \"$@\"; do ... || exit; done"
 
   private let work: WorkSettings
   private let command: [String]
@@ -33,7 +35,7 @@ struct CommandAdvice {
     // A resident command has to report a result for each task, so it cannot miss one silently.
     guard work.residentFormat == nil else { return nil }
     if passesTaskAsArgument {
-      return taskAsArgumentZeroReason ?? emptyInputReason ?? ignoredArgumentReason
+      return taskAsArgumentZeroReason ?? emptyInputReason ?? ignoredArgumentReason ?? ignoredBatchReason
     }
     return taskAsKeystrokesReason ?? missingArgumentReason
   }
@@ -104,6 +106,10 @@ struct CommandAdvice {
   private func argumentAdvice(for script: CommandScript) -> String {
     let isShellCode = script.isInline && script.shellScript != nil
     let code = isShellCode ? " -- sh -c '...' sh" : ""
+    // `--stdin` would lift the refusal of such a script.
+    if missesRestOfBatch(script) {
+      return "to pass a batch as arguments, use --argument\(code), and \(Self.batchLoopAdvice)"
+    }
     let readsKeystrokes = script.shellScript?.commands.contains { Self.readsKeystrokes($0.words) } == true
     let options = readsKeystrokes ? "--argument" : "--argument --stdin"
     return "to pass it as an argument, use \(options)\(code)"
@@ -156,20 +162,32 @@ struct CommandAdvice {
 
   /// The mistake of the code of `sh -c` that never looks at its task.
   ///
-  /// The usual cause is code in double quotes, whose `$1` the user's own shell has replaced with nothing. The signs
-  /// of that are a word for `$0`, a space at the end of the code, or only programs such as rm(1). Without them, the code may
-  /// run a program that needs only the task's variables.
+  /// The usual causes are code in double quotes, whose `$1` the user's own shell has replaced with nothing, and
+  /// `sh -c ./job`, where the task becomes an unused `$0`.
   private var ignoredArgumentReason: String? {
     guard !hasTaskOnInput, let script, script.isInline, let shell = script.shellScript, !shell.mayFindTask
     else { return nil }
     let wordsThroughCode = command.dropLast(script.trailingWords.count)
-    let isPlain = shell.commands.allSatisfy { PlaceholderAdvice.plainPrograms.contains($0.name) }
     // In `--argument -- bash -c`, the task is the code. In `env FILE={} sh -c CODE`, the task is in a variable.
     guard let code = wordsThroughCode.last, !code.hasPrefix("-"),
-      !script.trailingWords.isEmpty || code.hasSuffix(" ") || isPlain,
       wordsThroughCode.allSatisfy({ work.firstPlaceholder(in: $0) == nil })
     else { return nil }
     return "the code uses no argument, so it never sees the task "
       + "(use \"$1\", inside single quotes: ... -c '... \"$1\"' sh; \(Self.overrideAdvice))"
+  }
+
+  /// The mistake of a script that takes a single task from its arguments, although it gets a batch there.
+  private var ignoredBatchReason: String? {
+    guard !hasTaskOnInput, let script, missesRestOfBatch(script) else { return nil }
+    return "the script takes a fixed argument such as $1, so it would miss the other tasks of each batch "
+      + "(leave out --batch, or \(Self.batchLoopAdvice); \(Self.overrideAdvice))"
+  }
+
+  private func missesRestOfBatch(_ script: CommandScript) -> Bool {
+    guard (work.batchSize ?? 1) > 1, let shell = script.shellScript, !shell.mayReachAllArguments else {
+      return false
+    }
+    let isFirstTaskArgumentZero: Bool = script.isInline && script.trailingWords.isEmpty
+    return shell.usesArgumentOne || (isFirstTaskArgumentZero && shell.usesArgumentZero)
   }
 }

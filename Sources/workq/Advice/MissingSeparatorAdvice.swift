@@ -31,7 +31,7 @@ struct MissingSeparatorAdvice {
       // A program or a second operand shows that a command was meant, whose tasks simulated work would use up.
       let maySimulate: Bool = !mayBeProgram && nextOperandIndex(after: scanner) == nil
       let simulation: String =
-        maySimulate ? "; to use up its tasks with simulated work: work -q \(queue)" : ""
+        maySimulate ? "; to use up its tasks with simulated work: work \(queue) --fake" : ""
       return UsageError(
         reason(at: first),
         advice: "for a queue, add a command: \(asQueue)\(simulation); for a command, put -- before it")

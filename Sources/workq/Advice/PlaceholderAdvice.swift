@@ -12,7 +12,7 @@ struct PlaceholderAdvice {
   /// Common programs that have no templates and know no variables of workq, so that a path such as `out/{name}` is a mistake.
   ///
   /// Any other program may fill in such a path itself, as map tools do with `{z}/{x}/{y}.png`.
-  static let plainPrograms: Set<String> = [
+  private static let plainPrograms: Set<String> = [
     "convert", "cp", "curl", "ffmpeg", "ln", "magick", "mkdir", "mv", "rm", "rsync", "scp", "touch", "wget",
   ]
   private static let fieldsAdvice: String = "for a field of a JSON task, use --fields"
@@ -27,6 +27,22 @@ struct PlaceholderAdvice {
   var reasonForLoss: String? {
     guard !work.command.alsoPassesBodyOnStdin, let mistake else { return nil }
     return "\(mistake.problem) (\(mistake.cure); \(CommandAdvice.overrideAdvice))"
+  }
+
+  /// Returns the error for an operand of `work` that is meant as the name of a placeholder, as in xargs(1)'s `-I KEY`.
+  ///
+  /// The operand may also be the queue, as in `work -I logs -- gzip logs/{}`, but then the command has a placeholder.
+  static func error(forOperandAt index: Int, in arguments: [String]) -> UsageError? {
+    guard let option = arguments[..<index].last, ["-I", "--replace"].contains(option) else { return nil }
+    let name: String = arguments[index]
+    let commandArguments: ArraySlice<String> = arguments[index...].drop { $0 != "--" }.dropFirst(2)
+    let withFields: Bool = arguments.prefix { $0 != "--" }.contains("--fields")
+    guard commandArguments.contains(where: { $0.contains(name) }),
+      commandArguments.allSatisfy({ Placeholders(in: $0.octets, withFields: withFields).first == nil })
+    else { return nil }
+    return UsageError(
+      "\(option) takes no name",
+      advice: "leave out '\(Quoted.escaped(name))', and write {} for it in the command")
   }
 
   private var mistake: Mistake? {

@@ -86,6 +86,9 @@ struct CommandLineParser {
       subcommand = found
       scanner = OptionScanner(arguments: scanner.remainingArguments, options: found.options)
     case .workerCommand where !scanner.isPastOptions:
+      if let error = PlaceholderAdvice.error(forOperandAt: scanner.currentIndex, in: arguments) {
+        throw error
+      }
       if let queueOperand {
         let queues: String = "\(Quoted.shellWord(queueOperand)) --also \(Quoted.shellWord(word))"
         throw UsageError(

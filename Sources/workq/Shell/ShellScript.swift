@@ -58,6 +58,17 @@ struct ShellScript {
     return (["WORKQ_", "ARGV", "argv"] + parameters).contains { text.contains($0.utf8) }
   }
 
+  /// Whether the script uses `$1` in any way.
+  var usesArgumentOne: Bool { usedParameters.contains { $0.prefix(while: \.isNumber) == "1" } }
+
+  /// Whether the script may reach any number of arguments; as for `mayFindTask`, the text is searched, too.
+  var mayReachAllArguments: Bool {
+    // The parser records a `for` without `in` as a use of `$@`.
+    usedParameters.contains("@")
+      || commands.contains { ["shift", ".", "source", "eval"].contains($0.name) }
+      || ["$@", "${@", "$*", "${*", "$#", "${#}", "${!", "ARGV", "argv"].contains { text.contains($0.utf8) }
+  }
+
   private static func requiredArguments(of command: ShellCommand) -> [String] {
     // A test such as `[ "$1" = --verbose ]` checks for an option, which may be absent.
     guard !testCommands.contains(command.name) else { return [] }

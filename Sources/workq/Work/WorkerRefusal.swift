@@ -24,6 +24,10 @@ enum WorkerRefusal {
 
   /// Returns the failure for a mistake, unless the command cannot be run at all, which may be the real mistake.
   private static func failure(_ reason: String, settings: Settings) -> Failure {
-    settings.operands.first.flatMap(Work.failure(ofProgram:)) ?? Failure(.usage, message: reason)
+    let programFailure: Failure? = settings.operands.first.flatMap { program in
+      Work.failure(
+        ofProgram: program, shellOperands: QuotedLineAdvice.shellOperands(for: program, work: settings.work))
+    }
+    return programFailure ?? Failure(.usage, message: reason)
   }
 }

@@ -69,8 +69,9 @@ import WorkQueue
     "--fields -- awk '{{print $1}}' {file}",
   ]
   private static let scripts: [String] = [
-    "--argument -- sh -c ./handler",
-    "--argument -- sh -c 'cd /srv/app && python3 handler.py'",
+    "--argument --stdin -- sh -c ./handler",
+    "-- sh -c 'cd /srv/app && python3 handler.py'",
+    "-I logs -- gzip logs/{}",
     #"-- bash -c 'set -e; if ! read -r x; then :; fi; echo "$x"'"#,
     #"-- bash -ec 'first=$(read -r line; echo "$line"); echo "$first"'"#,
     "-- sh -ec 'if [ -t 0 ]; then read -r answer; fi; sendmail -t'",

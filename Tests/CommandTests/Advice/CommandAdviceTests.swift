@@ -142,6 +142,7 @@ import Testing
     try expectReason(["--argument"], ["sh", "-c", "sha1sum ", "sh"], contains: "uses no argument")
     try expectReason(["-I"], ["sh", "-c", "sha1sum ", "sh", "{}"], contains: "uses no argument")
     try expectReason(["--argument"], ["sh", "-c", "./handler "], contains: "uses no argument")
+    try expectReason(["--argument"], ["sh", "-c", "./handler"], contains: "uses no argument")
     try expectReason(["--argument"], ["sh", "-c", "gzip data/", "sh"], contains: "uses no argument")
     try expectReason(["--argument"], ["sh", "-c", "rm -rf /data/"], contains: "uses no argument")
     for code in [
@@ -153,6 +154,33 @@ import Testing
     try expect(reason(["--argument", "--stdin"], ["sh", "-c", "sha1sum", "sh"]), equals: nil)
     try expect(reason(["--argument"], ["bash", "-c"]), equals: nil)
     try expect(reason(["-I"], ["env", "F={}", "sh", "-c", "echo $F"]), equals: nil)
+  }
+
+  @Test(arguments: [#"gzip "$1""#, "gzip ${1:?}", #"[ -f "$1" ] || exit 65; echo ${#1}"#, "f=$1; gzip $f"])
+  func `a script that uses only its first argument would do one task of a batch`(script: String) throws {
+    let command = ["sh", "-c", script, "sh"]
+    try expectReason(["--batch", "5", "--argument"], command, contains: #"for task in "$@""#)
+    try expect(reason(["--batch", "1", "--argument"], command), equals: nil)
+    try expect(reason(["--batch", "5", "--argument", "--stdin"], command), equals: nil)
+  }
+
+  @Test(arguments: [
+    #"while [ -n "$1" ]; do gzip "$1"; shift; done"#, #"echo "$1"; gzip "$@""#, "echo $1; gzip $*",
+    #"cp "${@:2}" "$1""#, "echo $1; for f; do gzip $f; done", "echo $1 $(($# - 1))", "echo $1; . ./job",
+    "echo $1; cat <<END\n$@\nEND",
+  ])
+  func `a script that can reach all its arguments may get a batch`(script: String) throws {
+    try expect(reason(["--batch", "5", "--argument"], ["bash", "-c", script, "bash"]), equals: nil)
+  }
+
+  @Test func `code that takes its task from $0 would do one task of a batch, too`() throws {
+    try expectReason(["--batch", "5", "--argument"], ["sh", "-c", #"gzip "$0""#], contains: "of each batch")
+  }
+
+  @Test func `the advice for a batch on stdin does not lift the refusal of a batch in arguments`() throws {
+    try expectReason(
+      ["--batch", "5"], ["sh", "-c", #"gzip "$1""#],
+      contains: #"use --argument -- sh -c '...' sh, and loop over "$@""#)
   }
 
   @Test func `a loop that reads stdin gets nothing if the task is an argument`() throws {

@@ -37,11 +37,12 @@ import Testing
   @Test(arguments: [
     ("photos", true), ("photos -j 4", true), ("photos ./missing", false), ("./photos", false),
   ])
-  func `offers -q for simulated work, unless a command seems to be meant`(typed: String, isOffered: Bool) {
+  func `offers --fake for simulated work, unless a command seems to be meant`(typed: String, isOffered: Bool)
+  {
     let message = message(["work"] + typed.split(separator: " ").map(String.init))
     #expect(message.contains("photos -- COMMAND"), "\(message)")
-    #expect(message.contains("simulated work: work -q ") == isOffered, "\(message)")
-    #expect(message.contains("work -q photos;") == isOffered, "\(message)")
+    #expect(message.contains("simulated work") == isOffered, "\(message)")
+    #expect(message.contains("work photos --fake;") == isOffered, "\(message)")
   }
 
   @Test func `does not offer the name of a program as a queue for simulated work`() {

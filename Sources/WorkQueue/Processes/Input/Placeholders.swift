@@ -57,14 +57,19 @@ package struct Placeholders {
       filledArgument: tokens.map { if case .literal(let byte) = $0 { byte } else { JSONTemplate.dummy } })
   }
 
-  /// The first placeholder with its braces; nil if the argument gets no text that a publisher can choose.
-  package var first: String? {
-    for token in tokens {
-      if case .body(let part) = token { return "{\(part.rawValue)}" }
-      if case .field(let name) = token { return "{\(name)}" }
+  /// The placeholders with their braces, in their order.
+  package var all: [String] {
+    tokens.compactMap { token in
+      switch token {
+      case .literal: nil
+      case .body(let part): "{\(part.rawValue)}"
+      case .field(let name): "{\(name)}"
+      }
     }
-    return nil
   }
+
+  /// The first placeholder with its braces; nil if the argument gets no text that a publisher can choose.
+  package var first: String? { all.first }
 
   /// The suffix of the first placeholder that selects a part of the body, such as "/." for `{/.}`.
   package var firstBodyPartSuffix: String? {
