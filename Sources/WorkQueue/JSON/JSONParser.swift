@@ -34,6 +34,7 @@ package struct JSONParser {
   private var remainingItemCount: Int
   /// Whether no value is used, so that items are not stored, and invalid Unicode and numbers beyond a `Double` are accepted.
   private let checksOnlySyntax: Bool
+  private var allowsTrailingComma: Bool = true
 
   private init(_ bytes: [UInt8], maxItemCount: Int = .max, checksOnlySyntax: Bool = false) {
     remainingBytes = bytes[...]
@@ -56,8 +57,9 @@ package struct JSONParser {
   }
 
   /// Returns whether a text has the syntax of exactly one JSON value.
-  static func isOneValue(_ bytes: [UInt8]) -> Bool {
+  static func isOneValue(_ bytes: [UInt8], allowsTrailingComma: Bool) -> Bool {
     var parser = JSONParser(bytes, checksOnlySyntax: true)
+    parser.allowsTrailingComma = allowsTrailingComma
     return (try? parser.parseOnlyValue()) != nil
   }
 
@@ -169,6 +171,7 @@ package struct JSONParser {
       if nextByte == UInt8(ascii: ",") {
         remainingBytes = remainingBytes.dropFirst()
         skipWhitespace()
+        guard allowsTrailingComma || nextByte != closingBracket else { throw errorAtCurrentIndex }
       } else if nextByte != closingBracket {
         throw errorAtCurrentIndex
       }

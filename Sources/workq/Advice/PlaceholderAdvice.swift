@@ -1,7 +1,7 @@
 internal import SystemSupport
 internal import WorkQueue
 
-/// Finds the braces in a worker's command that look like placeholders, but would reach the command as they are.
+/// Finds the braces in a worker's command that look like placeholders and are none, or the other way round.
 ///
 /// The command line alone shows these mistakes; `FieldAdvice` has those that depend on a task.
 struct PlaceholderAdvice {
@@ -23,10 +23,21 @@ struct PlaceholderAdvice {
   let command: [String]
   let script: CommandScript?
 
-  /// Why every task would get the same argument; nil if no reason is known, or if the command can read its task (`--stdin`).
+  /// Why every task would get a wrong argument; nil if no reason is known, or if `--stdin` says that the command is right.
   var reasonForLoss: String? {
-    guard !work.command.alsoPassesBodyOnStdin, let mistake else { return nil }
-    return "\(mistake.problem) (\(mistake.cure); \(CommandAdvice.overrideAdvice))"
+    guard !work.command.alsoPassesBodyOnStdin else { return nil }
+    if insertsRowBesideField {
+      return "in the command's JSON, '{}' would insert the whole row, with all its fields "
+        + "(for an empty object, write {{}}; if the row is meant, add --stdin)"
+    }
+    return mistake.map { "\($0.problem) (\($0.cure); \(CommandAdvice.overrideAdvice))" }
+  }
+
+  /// Whether a JSON template that selects fields also has a `{}` outside its strings, which then looks like an empty object.
+  private var insertsRowBesideField: Bool {
+    guard work.command.replacement == .bodyAndFields else { return false }
+    return command.dropFirst().map { Placeholders(in: $0.octets, withFields: true) }
+      .contains { $0.insertsBodyAsJSONValue && !$0.fieldNames.isEmpty }
   }
 
   /// Returns the error for an operand of `work` that is meant as the name of a placeholder, as in xargs(1)'s `-I KEY`.

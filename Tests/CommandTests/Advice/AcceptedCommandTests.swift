@@ -66,6 +66,9 @@ import WorkQueue
     "-- curl -d {} https://example.org/ping",
     "--stdin -- ./invoke --context {}",
     "--fields -- curl --json {} https://example.org/orders/{id}",
+    #"--fields -- curl -d '{"row":{}}' https://example.org/orders/{id}"#,
+    #"--fields -- curl -d '{"name":"{name}","row":"{}"}' https://example.org"#,
+    #"--fields -- curl -d '{"name":"{name}","team":{"id":7}}' https://example.org"#,
     "--fields -- awk '{{print $1}}' {file}",
   ]
   private static let scripts: [String] = [

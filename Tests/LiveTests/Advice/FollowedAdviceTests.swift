@@ -64,6 +64,19 @@ import Testing
     try expectDone(type(corrected), printing: ["a b.txt", "c.txt"])
   }
 
+  @Test(arguments: [("", "{{}}", "{}"), ("--stdin", "{}", #"{"name":"a","pay":7}"#)])
+  func `braces beside a field in JSON are refused until they say what they mean`(
+    option: String, braces: String, value: String
+  ) throws {
+    try publish([#"{"name":"a","pay":7}"#], to: queue)
+    let refusal = try type(#"work QUEUE --drain --fields -- echo '{"name":"{name}","settings":{}}'"#)
+    #expect(refusal.status == 64)
+    #expect(refusal.error.contains("write {{}}; if the row is meant, add --stdin"), "\(refusal.error)")
+    let result = try type(
+      #"work QUEUE --drain --fields \#(option) -- echo '{"name":"{name}","settings":\#(braces)}'"#)
+    try expectDone(result, printing: [#"{"name":"a","settings":\#(value)}"#])
+  }
+
   @Test func `code that uses no argument is refused, and shown how to use one`() throws {
     try publishFiles()
     let refusal = try type("work QUEUE --drain --argument -- sh -c 'sh job'")

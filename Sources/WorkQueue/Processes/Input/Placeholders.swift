@@ -5,7 +5,7 @@
 /// placeholders.
 ///
 /// With `--fields`, any other text in braces names a field of the task (`TaskFields`). Then `{{` and `}}` are literal
-/// braces, and a shell's `${...}` and curl's `%{...}` stay as they are.
+/// braces, and a shell's `${...}`, curl's `%{...}` and JSON's `{"...": ...}` stay as they are.
 ///
 /// In a `JSONTemplate`, values are escaped or checked; any other argument gets them as they are.
 ///
@@ -26,6 +26,8 @@ package struct Placeholders {
   private let tokens: [Token]
   /// The argument as JSON, with one byte for each of the `tokens`; nil if it is not JSON.
   private let jsonTemplate: JSONTemplate?
+  /// The ranges of `tokens` that can each be a path: the whole argument, or each string of a `JSONTemplate`.
+  private let pathRanges: [Range<Int>]
 
   package init(in argument: [UInt8], withFields: Bool) {
     var tokens: [Token] = []
@@ -53,8 +55,9 @@ package struct Placeholders {
     }
     self.argument = argument
     self.tokens = tokens
-    jsonTemplate = JSONTemplate(
-      filledArgument: tokens.map { if case .literal(let byte) = $0 { byte } else { JSONTemplate.dummy } })
+    let filled: [UInt8] = tokens.map { if case .literal(let byte) = $0 { byte } else { JSONTemplate.dummy } }
+    jsonTemplate = JSONTemplate(filledArgument: filled)
+    pathRanges = jsonTemplate?.parts(ofFilledArgument: filled) ?? [tokens.indices]
   }
 
   /// The placeholders with their braces, in their order.
@@ -80,6 +83,11 @@ package struct Placeholders {
   /// The texts between the braces of the placeholders for fields.
   package var fieldNames: [String] {
     tokens.compactMap { if case .field(let name) = $0 { name } else { nil } }
+  }
+
+  /// Whether the argument is a `JSONTemplate` in which `{}` inserts the whole task as a value.
+  package var insertsBodyAsJSONValue: Bool {
+    tokens.indices.contains { tokens[$0] == .body(.whole) && jsonTemplate?.isValue(at: $0) == true }
   }
 
   /// The argument without its placeholders.
@@ -112,7 +120,8 @@ package struct Placeholders {
     let name = String(decoding: text[..<end].dropFirst(), as: UTF8.self)
     let length = text[...end].count
     if let part = PathPart(rawValue: name) { return (.body(part), length) }
-    return withFields ? (.field(name), length) : nil
+    let isJSONObject: Bool = name.unicodeScalars.first { !$0.properties.isWhitespace } == "\""
+    return withFields && !isJSONObject ? (.field(name), length) : nil
   }
 
   // MARK: Expansion
@@ -129,9 +138,18 @@ package struct Placeholders {
   ///   directory `data` itself, and `..` would turn it into its parent.
   func expand(body: [UInt8], fields: TaskFields) throws(RunResult) -> [UInt8] {
     var result: [UInt8] = []
+    for range in pathRanges { try expand(range, body: body, fields: fields, into: &result) }
+    return result
+  }
+
+  /// Appends the text for one of the `pathRanges`.
+  private func expand(_ range: Range<Int>, body: [UInt8], fields: TaskFields, into result: inout [UInt8])
+    throws(RunResult)
+  {
+    let pathStart: Int = result.count
     var fieldsInDirectory: [(name: String, range: Range<Int>)] = []
-    for (index, token) in tokens.enumerated() {
-      switch token {
+    for index in range {
+      switch tokens[index] {
       case .literal(let byte):
         result.append(byte)
       case .body(let part):
@@ -141,16 +159,16 @@ package struct Placeholders {
         let text = try extract(
           field.part, from: field.value[...], isNull: field.isNull, at: index,
           subject: "the field '\(field.name)'")
-        if result.contains(Self.slash) {
+        if result[pathStart...].contains(Self.slash) {
           fieldsInDirectory.append((field.name, result.count..<result.count + text.count))
         }
         result += text
       }
     }
-    if let field = fieldsInDirectory.first(where: { Self.leadsToParent($0.range, in: result) }) {
+    if let field = fieldsInDirectory.first(where: { Self.leadsToParent($0.range, in: result[pathStart...]) })
+    {
       throw misleadingPathError("the field '\(field.name)' puts '..' into a path")
     }
-    return result
   }
 
   /// Returns the text for the placeholder at an index of `tokens`, which must have a file name if a slash is beside it.
@@ -184,7 +202,7 @@ package struct Placeholders {
   }
 
   /// Returns whether the value in a range of a path has the component "..", or forms it with the text beside it.
-  private static func leadsToParent(_ range: Range<Int>, in path: [UInt8]) -> Bool {
+  private static func leadsToParent(_ range: Range<Int>, in path: ArraySlice<UInt8>) -> Bool {
     let start = path[..<range.lowerBound].lastIndex(of: slash) ?? path.startIndex
     let end = path[range.upperBound...].firstIndex(of: slash) ?? path.endIndex
     return [path[start..<range.upperBound], path[start..<end]].contains { text in

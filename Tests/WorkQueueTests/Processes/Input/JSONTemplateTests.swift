@@ -7,7 +7,8 @@ import Testing
 @Suite(.units) struct JSONTemplateTests {
   private static let task =
     #"{"s": "a\"b\\c\né", "n": "41", "big": 1e999, "o": {"k": [1, "x"]}, "none": null, "empty": "", "#
-    + #""list": "1,2,3", "attack": "1,\"admin\":true", "file": "d/a\"b.jpg"}"#
+    + #""list": "1,2,3", "attack": "1,\"admin\":true", "file": "d/a\"b.jpg", "up": "see a/../b", "dot": ".", "#
+    + #""comma": "[1,]", "paths": ["a/../b"]}"#
 
   private func expanded(_ argument: String, body: [UInt8], withFields: Bool) throws(RunResult) -> String {
     let fields = withFields ? try TaskFields(body: body, neededFor: nil) : TaskFields()
@@ -29,6 +30,8 @@ import Testing
     (#"payload={"a":"x={file/.}"}"#, #"payload={"a":"x=a\"b"}"#),
     (#"--data=["{file/}"]"#, #"--data=["a\"b.jpg"]"#),
     (#"{list}={"a":{n}}"#, #"1,2,3={"a":41}"#), (#"{{"a":"{file/}"}}"#, #"{"a":"a\"b.jpg"}"#),
+    (#"-d{"a":"{file/}"}"#, #"-d{"a":"a\"b.jpg"}"#), (#"-sd["{file/}"]"#, #"-sd["a\"b.jpg"]"#),
+    (#"{"a":"{file/}",}"#, #"{"a":"a\"b.jpg",}"#),
   ])
   func `a value is escaped inside a string, and stays as it is outside`(argument: String, result: String)
     throws
@@ -36,10 +39,33 @@ import Testing
     try expect(expanded(argument), equals: result)
   }
 
-  @Test(arguments: ["s", "empty", "list", "attack"])
+  @Test(arguments: ["s", "list", "attack", "comma"])
   func `a value outside a string must be one JSON value`(field: String) throws {
     let error = #expect(throws: RunResult.self) { try expanded(#"{"ids":[{\#(field)}]}"#) }
     #expect(error?.description.hasPrefix("the field '\(field)' is not one JSON value") == true)
+  }
+
+  @Test func `an empty value outside a string has a reason of its own`() {
+    let error = #expect(throws: RunResult.self) { try expanded(#"{"pages":{empty}}"#) }
+    #expect(error?.description.hasPrefix("the field 'empty' is empty") == true)
+  }
+
+  @Test(arguments: [
+    (#"{"id":7}"#, #"{"id":7}"#), (#"{ "id": 7 }"#, #"{ "id": 7 }"#), (#"{{"id":7}}"#, #"{"id":7}"#),
+    (#"[{"a":{"b":1}},{"c":2}]"#, #"[{"a":{"b":1}},{"c":2}]"#), ("{{}}", "{}"),
+  ])
+  func `a brace before a quotation mark is JSON`(object: String, result: String) throws {
+    try expect(expanded(#"{"a":"{file/}","b":\#(object)}"#), equals: #"{"a":"a\"b.jpg","b":\#(result)}"#)
+  }
+
+  @Test func `the guard of paths looks only at a placeholder's own string`() throws {
+    try expect(
+      expanded(#"{"url":"https://x/y","note":"{up}","all":[{paths},{paths}]}"#),
+      equals: #"{"url":"https://x/y","note":"see a/../b","all":[["a/../b"],["a/../b"]]}"#)
+    for argument in [#"{"a":"x, y","url":"https://x/{up}"}"#, #"["out/x{up}"]"#, #"["out/.{dot}"]"#] {
+      let error = #expect(throws: RunResult.self) { try expanded(argument) }
+      #expect(error?.description.contains("puts '..' into a path") == true, "\(argument)")
+    }
   }
 
   @Test(arguments: [
