@@ -24,8 +24,9 @@ extension Work {
         arrives. Without a command, workq only simulates work, as in RabbitMQ's tutorial: tasks are removed \
         without being done. On a queue other than task_queue and hello, that needs --fake.
         The command finds the task's properties in its environment (WORKQ_QUEUE, WORKQ_MESSAGE_ID, \
-        WORKQ_ATTEMPT, WORKQ_HEADER_NAME and others). 200 ms after the command exits, workq kills what it has \
-        left running. --url or WORKQ_URL names the broker, --queue or WORKQ_QUEUE the queue.
+        WORKQ_ATTEMPT, WORKQ_HEADER_NAME and others). If a successful command leaves work running in the \
+        background, workq kills that work, and parks the task. --url or WORKQ_URL names the broker, --queue or \
+        WORKQ_QUEUE the queue.
         On the first Ctrl-C, TERM or HUP, the worker finishes its running tasks, requeues the others and \
         exits. On the second, it stops at once.
         """,
@@ -107,7 +108,8 @@ extension Work {
           "on-exit", valueName: "status=action", repeats: true, summary: "What to do after an exit status",
           details: """
             The actions are `ack` (done), `retry` (later), `requeue` (at once), `park` and `drop`. The \
-            defaults are `0=ack`, `75,111=retry` and `65,100=park`. Can be repeated.
+            defaults are `0=ack`, `75,111=retry` and `65,100=park`. Can be repeated. An explicit `0=ack` also \
+            allows the command to leave a helper running; see BACKGROUND PROCESSES in workq-work(1).
             """
         ) { (settings, value) throws(UsageError) in
           let parts = value.split(separator: "=", omittingEmptySubsequences: false)
