@@ -45,8 +45,8 @@ struct CommandAdvice {
     guard hasTaskOnInput, work.residentFormat == nil, let shell = script?.shellScript,
       shell.skipsUnterminatedLine
     else { return nil }
-    // A newline does not end a record of `read -d`, and after `break`, another program could get it as part of its data.
-    guard shell.readsToOtherDelimiter || shell.mayLeaveReadLoopEarly else {
+    // A newline does not end a record of `read -d`, and another program would take the newline for a part of its data.
+    guard shell.readsToOtherDelimiter || shell.mayLeaveInputToOtherProgram else {
       return Command.Options.NewlineRequirement(coversAllLines: shell.hasReadLoop, remedy: .append)
     }
     guard isStdinInDoubt else { return nil }

@@ -6,8 +6,10 @@ struct ShellCommand {
   var parameters: [String] = []
   /// Whether the command has the stdin of its script or function, and not a pipe or a file.
   var inheritsInput: Bool = true
-  /// What tests the command's exit status: a `while` or an `if` directly before it, or else an `&&` after it.
+  /// The `while` or `if` directly before the command, which tests its exit status.
   var testedBy: String?
+  /// Whether `&&` follows the command, as it does if a loop has a second condition.
+  var isFollowedByAnd: Bool = false
   /// The name of the command that handles a failure, as `b` does in `a || b` and in `if ! a; then b`.
   var fallbackCommandName: String?
   /// Whether the command is inside `$( )` or backticks.
@@ -26,6 +28,11 @@ struct ShellCommand {
   /// Whether the command is a `cat` that copies its inherited stdin to stdout.
   var copiesInput: Bool {
     inheritsInput && name == "cat" && words.dropFirst().allSatisfy { $0 == "-" || $0 == "/dev/stdin" }
+  }
+
+  /// Whether the command ends its loop, and lets other commands continue; `exit` and `return 1` usually end the work.
+  var leavesLoop: Bool {
+    name == "break" || words == ["return"] || words == ["return", "0"] || (name == "exec" && words.count > 1)
   }
 
   /// Returns whether the command has one of some short options, alone or joined with others.

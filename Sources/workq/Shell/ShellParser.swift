@@ -59,7 +59,7 @@ struct ShellParser {
         if lastOperator == "||" || previous == negatedIndex {
           commands[previous].fallbackCommandName = parsed.last?.name ?? ""
         }
-        if lastOperator == "&&", commands[previous].testedBy == nil { commands[previous].testedBy = "&&" }
+        if lastOperator == "&&" { commands[previous].isFollowedByAnd = true }
       } else if keyword == "while" || keyword == "if", let condition = parsed.indices.last {
         parsed[condition].testedBy = keyword
       }

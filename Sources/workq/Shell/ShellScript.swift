@@ -113,16 +113,25 @@ struct ShellScript {
     commandsWithScriptInput.filter(Self.isReadOfStandardInput).contains { $0.hasOption(anyOf: "d") }
   }
 
-  /// Whether a `break` can end a loop over the lines of stdin before the end of the input.
-  var mayLeaveReadLoopEarly: Bool {
-    readsThatEndLoops.contains { read in
+  /// Whether the end of stdin may reach another program instead of a loop over its lines.
+  var mayLeaveInputToOtherProgram: Bool {
+    readsThatEndLoops.contains(where: mayEndEarly) || copiesInputElsewhere
+  }
+
+  /// Returns whether the loop of a `read` can end before its input does, as a loop over the lines of a header can.
+  private func mayEndEarly(loopOf read: ShellCommand) -> Bool {
+    let exitCount: Int = commands.count { command in
       // `break 2` may stand in an inner loop.
-      let breakCount: Int = commands.count {
-        $0.name == "break" && ($0.enclosingLoop == read.enclosingLoop || $0.words.count > 1)
-      }
-      // The `break` of `read line || break` runs only at the end of the input.
-      return breakCount > (read.fallbackCommandName == "break" ? 1 : 0)
+      command.leavesLoop && (command.enclosingLoop == read.enclosingLoop || command.words == ["break", "2"])
     }
+    // The `break` of `read line || break` runs only at the end of the input.
+    return read.isFollowedByAnd || exitCount > (read.fallbackCommandName == "break" ? 1 : 0)
+  }
+
+  /// Whether a `cat` copies stdin to anything but a `read`, so that the script's loop may serve other input.
+  private var copiesInputElsewhere: Bool {
+    let readers: [ShellCommand] = commandsWithScriptInput
+    return readers.indices.contains { readers[$0].copiesInput && readers[($0 + 1)...].first?.name != "read" }
   }
 
   private var readsThatEndLoops: [ShellCommand] {
@@ -140,7 +149,8 @@ struct ShellScript {
     guard !testsForTerminal else { return false }
     guard let fallback = read.fallbackCommandName else {
       // bash turns `-e` off in a command substitution.
-      return read.testedBy != nil || (exitsOnErrorAtLastRead && !read.isInSubstitution)
+      return read.testedBy != nil || read.isFollowedByAnd
+        || (exitsOnErrorAtLastRead && !read.isInSubstitution)
     }
     let callsExitingFunction = commands.contains { $0.enclosingFunction == fallback && $0.name == "exit" }
     return ["exit", "return"].contains(fallback) || callsExitingFunction

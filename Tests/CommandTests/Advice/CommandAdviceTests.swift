@@ -92,6 +92,7 @@ import Testing
     "while :; do if ! read x; then break; fi; done", "x=$(while read y; do echo $y; done)",
     "while read x; do :; done > >(tee log)", "sort <(while read x; do echo $x; done)",
     "while read x; do for try in 1 2; do curl $x && break; done; done",
+    "main() { while read x; do gzip $x || return 1; done; }; main",
     "until ping; do a && break; done; while read x; do :; done",
   ])
   func `a loop that reads lines from stdin would skip a task without a newline`(script: String) throws {
@@ -108,6 +109,9 @@ import Testing
 
   @Test(arguments: [
     "while read -r -d '' x; do :; done", "while IFS= read -rd, x; do :; done", "set -e; read -d '' x",
+    #"while read -r h && [ -n "$h" ]; do :; done; od"#, #"while read h; do [ -z "$h" ] && exec od; done"#,
+    #"header() { while read h; do [ -z "$h" ] && return; done; }; header; od"#,
+    "log() { if [ $# = 0 ]; then while read x; do :; done; fi; }; log start; cat >file",
     #"while read x; do [ -z "$x" ] && break; done; cat"#, "while :; do read x || break; a || break; done",
     "while read x; do for i in 1 2; do break 2; done; done",
     "while read x; do case $x in '') break ;; esac; done",
