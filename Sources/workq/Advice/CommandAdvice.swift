@@ -74,7 +74,7 @@ struct CommandAdvice {
     if let script, script.missingArgument != nil {
       cure = argumentAdvice(for: script)
     } else if let script, script.isInline, script.shellScript != nil {
-      cure += " -- sh -c '... \"$1\"' sh"
+      cure += " -- sh -c '... \"\(work.batchSize == nil ? "$1" : "$@")\"' sh"
     }
     let fate: String = work.worker.acksAfterRun ? "requeued" : "parked"
     return "the command has run without reading its task from stdin, so the task is \(fate) "

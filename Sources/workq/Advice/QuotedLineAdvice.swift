@@ -5,39 +5,42 @@ internal import WorkQueue
 ///
 /// The worker refuses a placeholder in a shell's code, so each one becomes a positional parameter.
 enum QuotedLineAdvice {
-  /// Returns the code and its arguments, such as `'wc "$1"' sh {}`; nil if the worker would fill no placeholder in the line.
-  static func shellOperands(for line: String, work: WorkSettings) -> String? {
-    guard let replacement = work.command.replacement else { return nil }
-    let placeholders: [String] = Placeholders(in: line.octets, withFields: replacement == .bodyAndFields).all
-    var arguments: [String] = []
-    var code: String = ""
-    var openQuote: Character?
-    var remainder: Substring = line[...]
-    while let character = remainder.first {
-      if let placeholder = placeholders.first(where: remainder.hasPrefix) {
-        let index: Int = arguments.firstIndex(of: placeholder) ?? arguments.count
-        if index == arguments.count { arguments.append(placeholder) }
-        code += expansion(ofParameter: index + 1, inside: openQuote)
-        remainder = remainder.dropFirst(placeholder.count)
-        continue
-      }
-      let isEscape: Bool = character == "\\" && openQuote != "'"
-      if character == openQuote {
-        openQuote = nil
-      } else if openQuote == nil, "'\"".contains(character) {
-        openQuote = character
-      }
-      code += remainder.prefix(isEscape ? 2 : 1)
-      remainder = remainder.dropFirst(isEscape ? 2 : 1)
+  /// Returns the code and its arguments, such as `'wc "$1"' sh {}`; nil if the command's first word has no placeholder.
+  static func shellOperands(for command: [String], work: WorkSettings) -> String? {
+    guard let line = command.first, let replacement = work.command.replacement else { return nil }
+    var placeholders: [String] = []
+    for placeholder in Placeholders(in: line.octets, withFields: replacement == .bodyAndFields).all
+    where !placeholders.contains(placeholder) {
+      placeholders.append(placeholder)
     }
-    guard !arguments.isEmpty else { return nil }
-    return Quoted.escaped(([code, "sh"] + arguments).map(Quoted.shellWord).joined(separator: " "))
+    guard !placeholders.isEmpty else { return nil }
+    // Further words may be passwords, so a command with such words is shown only as a pattern.
+    let code: String? = command.count == 1 ? code(for: line, placeholders: placeholders) : nil
+    let pattern: String = "... " + placeholders.indices.map(parameter(at:)).joined(separator: " ... ")
+    return Quoted.escaped(
+      ([code ?? pattern, "sh"] + placeholders).map(Quoted.shellWord).joined(separator: " "))
   }
 
-  /// Returns the code that inserts a positional parameter without splitting it, at a place with or without an open quote.
-  private static func expansion(ofParameter number: Int, inside quote: Character?) -> String {
-    if quote == "\"" { return "${\(number)}" }
-    let quoted: String = number < 10 ? "\"$\(number)\"" : "\"${\(number)}\""
-    return quote == nil ? quoted : "'\(quoted)'"
+  private static func parameter(at index: Int) -> String {
+    index < 9 ? "\"$\(index + 1)\"" : "\"${\(index + 1)}\""
+  }
+
+  /// Returns the line with a parameter for each placeholder.
+  ///
+  /// The result is nil if a placeholder shares its quotes with other text, which may be JSON or another program's code.
+  private static func code(for line: String, placeholders: [String]) -> String? {
+    var code: String = ""
+    // A piece is a string in quotes, an escaped character, or the text between them.
+    for piece in line.matches(of: #/'[^']*'|"(?:[^"\\]|\\.)*"|\\.|[^'"\\]+|./#.dotMatchesNewlines()).map(\.0)
+    {
+      let isQuoted: Bool = piece.first == "'" || piece.first == "\""
+      var text: String = String(piece)
+      for (index, placeholder) in placeholders.enumerated() where piece.contains(placeholder) {
+        guard !isQuoted || piece.dropFirst().dropLast() == placeholder else { return nil }
+        text = isQuoted ? parameter(at: index) : text.replacing(placeholder, with: parameter(at: index))
+      }
+      code += text
+    }
+    return code
   }
 }

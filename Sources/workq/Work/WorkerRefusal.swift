@@ -24,9 +24,9 @@ enum WorkerRefusal {
 
   /// Returns the failure for a mistake, unless the command cannot be run at all, which may be the real mistake.
   private static func failure(_ reason: String, settings: Settings) -> Failure {
-    let programFailure: Failure? = settings.operands.first.flatMap { program in
-      Work.failure(
-        ofProgram: program, shellOperands: QuotedLineAdvice.shellOperands(for: program, work: settings.work))
+    let shellOperands: String? = QuotedLineAdvice.shellOperands(for: settings.operands, work: settings.work)
+    let programFailure: Failure? = settings.operands.first.flatMap {
+      Work.failure(ofProgram: $0, shellOperands: shellOperands)
     }
     return programFailure ?? Failure(.usage, message: reason)
   }

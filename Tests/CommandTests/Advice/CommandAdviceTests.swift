@@ -181,6 +181,14 @@ import Testing
     try expectReason(["--batch", "5", "--argument"], ["sh", "-c", #"gzip "$0""#], contains: "of each batch")
   }
 
+  @Test(arguments: [([], "$1"), (["--batch", "5"], "$@")])
+  func `the stop at an unread task shows code that gets all its tasks`(options: [String], arguments: String)
+    throws
+  {
+    let reason = try advice(options, ["sh", "-c", "date"]).reasonForStopAtUnreadTask
+    #expect(reason.contains(#"use --argument -- sh -c '... "\#(arguments)"' sh;"#), "\(reason)")
+  }
+
   @Test func `the advice for a batch on stdin does not lift the refusal of a batch in arguments`() throws {
     try expectReason(
       ["--batch", "5"], ["sh", "-c", #"gzip "$1""#],

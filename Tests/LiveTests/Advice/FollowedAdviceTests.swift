@@ -47,6 +47,14 @@ import Testing
     try expectDone(type("work QUEUE --drain -I -- \(command)"), printing: ["4", "5"])
   }
 
+  @Test(arguments: [
+    [#"echo "$(basename {})""#], [#"cat {} | sh -c "wc -l {}""#], [#"echo '["{}"]'"#], ["cp {}", "dest/"],
+  ])
+  func `a line that cannot be rewritten safely is shown only as a pattern`(command: [String]) throws {
+    let refusal = try Program.workq(["work", queue, "-I", "--"] + command).run().error
+    #expect(refusal.contains(#"sh -c '... "$1"' sh '{}';"#), "\(refusal)")
+  }
+
   @Test func `a quoted line with fields is shown in a form that runs`() throws {
     try publish([#"{"the file": "a b.txt"}"#], to: queue)
     let refusal = try type("work QUEUE --drain --fields -- 'wc -c <{the file}'").error
