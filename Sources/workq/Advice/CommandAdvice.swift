@@ -84,7 +84,7 @@ struct CommandAdvice {
   private var passesTaskAsArgument: Bool {
     work.command.passesBodyAsArgument || work.command.replacesPlaceholders
   }
-  /// Whether a process gets its task only on stdin, and neither `--stdin` nor a result line says that it is read there.
+  /// Whether a process gets its task only on stdin, and neither `--stdin` nor `--resident` says that it is read there.
   var isStdinInDoubt: Bool {
     !passesTaskAsArgument && !work.command.alsoPassesBodyOnStdin && work.residentFormat == nil
       && !work.runsTasksInShell
@@ -106,7 +106,7 @@ struct CommandAdvice {
   private func argumentAdvice(for script: CommandScript) -> String {
     let isShellCode = script.isInline && script.shellScript != nil
     let code = isShellCode ? " -- sh -c '...' sh" : ""
-    // `--stdin` would lift the refusal of such a script.
+    // This advice leaves out `--stdin`, which would lift `ignoredBatchReason`.
     if missesRestOfBatch(script) {
       return "to pass a batch as arguments, use --argument\(code), and \(Self.batchLoopAdvice)"
     }

@@ -11,7 +11,8 @@ enum Terminal {
   /// Whether a shell with job control has started this process, or the script that runs it.
   ///
   /// Such a shell leads the session, and gives each job a process group of its own. A pseudo-terminal of a CI has no job
-  /// control, and in a container, the session belongs to process 1.
+  /// control, and in a container, the session belongs to process 1. timeout(1) also creates a process group, so its
+  /// command counts as a job at any terminal.
   static var isJobOfInteractiveShell: Bool {
     let session: pid_t = getsid(0)
     return getpgrp() != session && session != 1

@@ -3,7 +3,8 @@ internal import SystemSupport
 /// Decides what the processes that a successful command leaves running mean for the command's tasks.
 ///
 /// The worker cannot tell a helper from the work itself, so a task whose process it has to kill is parked. The user can
-/// allow helpers with `--on-exit 0=ack`. Any other status counts as a success only by such an option, and so allows them, too.
+/// allow helpers with an explicit `--on-exit STATUS=ack`. Only the status 0 is a success without that option, so the rule
+/// applies to no other status.
 struct BackgroundRule {
   let environment: WorkerEnvironment
 

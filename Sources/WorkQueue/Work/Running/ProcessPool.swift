@@ -240,7 +240,7 @@ final class ProcessPool {
 
   private func judgeKilledLeftovers(of process: TaskProcess) {
     if let reason = backgroundRule.undoneReason(of: process) {
-      // A stop comes first, because it keeps the further tasks from being parked, too.
+      // The result `stdinUnread` stays, because it stops the worker, which would otherwise park every further task.
       if process.undoneResult != .stdinUnread { process.undoneResult = .invalidTask(reason) }
       environment.report(.killedBackgroundProcesses(process.anyTask))
     } else if backgroundRule.needsWarning(process) {
