@@ -98,9 +98,9 @@ package final class AttemptResult {
     self.isProbe = isProbe
   }
 
-  /// Records the planner's verdict, and drops an output that is too large to publish, or is not about the task.
+  /// Records the planner's verdict, and drops an output that is too large to publish.
   func apply(_ verdict: Planner.Verdict) {
-    if hasOversizedOutput || verdict.runResult == .stdinUnread { output = [] }
+    if hasOversizedOutput { output = [] }
     runResult = verdict.runResult
     decide(verdict.decision, isProbe: verdict.isProbe)
   }

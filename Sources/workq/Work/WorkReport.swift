@@ -38,7 +38,8 @@ struct WorkReport {
       if result.decision != .ack, options.command?.outputMode == .passthrough {
         console.exitIfStdoutIsBroken()
       }
-      if result.runResult == .outputLost || (hasDroppedOutput && task.hasStarted) {
+      let isOutputLost: Bool = if case .outputLost = result.runResult { true } else { false }
+      if isOutputLost || (hasDroppedOutput && task.hasStarted) {
         lossReport.takeBrokenStdoutWarning(requeuesTasks: options.acksAfterRun).map(console.alwaysWarn)
       }
     case .longTask, .deferredResult, .parkedLate, .parkingPostponed:

@@ -35,14 +35,12 @@ final class PerTaskRunner: CommandRunner {
     let output = pool.collectOutput(of: process)
     // A result line replaces an exit status, but not a signal or a timeout.
     let line = process.hasExitStatus ? process.keptResults.first?.line : nil
-    let tasks = process.keptResults.map(\.task) + process.takeAll()
-    assert(tasks.count == 1, "a process has one task")
-    for task in tasks {
-      log.record(
-        AttemptResult(
-          of: task, runResult: process.result, line: line, duration: process.duration,
-          usage: process.child.usage, stderr: process.child.output.stderrExcerpt, output: output,
-          outputFileError: process.child.output.file?.writeError, undoneResult: process.undoneResult))
-    }
+    assert(process.keptResults.count + process.unfinishedCount == 1, "a process has one task")
+    guard let task = process.anyTask else { return }
+    log.record(
+      AttemptResult(
+        of: task, runResult: process.result, line: line, duration: process.duration,
+        usage: process.child.usage, stderr: process.child.output.stderrExcerpt, output: output,
+        outputFileError: process.child.output.file?.writeError, undoneResult: process.undoneResult))
   }
 }

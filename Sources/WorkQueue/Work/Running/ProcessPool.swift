@@ -193,7 +193,7 @@ final class ProcessPool {
   /// command has not read its task, or has printed nothing for the next queue.
   func collectOutput(of process: TaskProcess) -> [UInt8] {
     let output = process.child.output.capturedStdout(upTo: CommandOutput.maxCapturedStdoutSize + 1)
-    guard process.result == .exited(0), process.undoneResult == nil else { return output }
+    guard case .exited(0) = process.result, case nil = process.undoneResult else { return output }
     let needsNote: Bool = unreadStdinRule.takeNote(about: process)
     if needsNote { environment.report(.stdinUnread) }
     if !hasReportedEmptyOutput, let nextQueue = environment.options.outputRouting.nextQueue, output.isEmpty {

@@ -28,7 +28,8 @@ extension HeldTask {
     }
     properties.headers = headers.entries.isEmpty ? nil : headers
     // The output of a whole batch is about other callers' tasks, too, so no caller gets it.
-    let body = result?.batchOutput == nil ? result?.output : nil
+    // The output of a command that has not read the task is no reply to that task.
+    let body = result?.batchOutput == nil && result?.runResult != .stdinUnread ? result?.output : nil
     return Message(body: body ?? [], properties: properties)
   }
 

@@ -116,7 +116,7 @@ struct Planner {
       decision = .park
     }
     // With `--no-ack`, a task that is released after its run is lost.
-    if runResult == .stdinUnread, task.ackState == .ackedAtStart { decision = .park }
+    if case .stdinUnread = runResult, task.ackState == .ackedAtStart { decision = .park }
     // A cancelled task must not run again, even if it failed by itself before the signal reached it.
     if task.isCancelled, decision != .ack, decision != .release { decision = .park }
     // Deleting a queue deletes its tasks, and a copy would bring this task back.

@@ -70,6 +70,14 @@ import Testing
     try expectWaiting(in: queue, equals: 2)
   }
 
+  @Test func `with --no-ack, the reply about an unread task has no output`() throws {
+    let replies = freshQueue("replies")
+    try Program.workq("declare", replies).succeed()
+    try Program.workq("publish", "-q", queue, "--reply-to", replies, "a").succeed()
+    try expect(work(["--no-ack", "--reply"] + hiddenScript).inInteractiveShell().run().status, equals: 64)
+    try expect(drain(replies).map(\.text), equals: [""])
+  }
+
   @Test func `the unread tasks of all jobs are requeued`() throws {
     try publish(["a", "b", "c", "d"], to: queue)
     try expect(work(["--jobs", "3", "--", "true"]).inInteractiveShell().run().status, equals: 64)
