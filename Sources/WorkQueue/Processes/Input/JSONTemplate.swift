@@ -1,7 +1,8 @@
 /// An argument that is JSON with placeholders, such as `{"name":"{name}"}`, in which a task's value must stay one value.
 ///
 /// The argument has a quoted string, and is an object or an array once its placeholders are filled. It may follow a
-/// `NAME=` or a short option, as in `--data={…}` and `-d{…}`. Only the argument decides this, so that no task can change how it is treated.
+/// `NAME=` or a short option, as in `--data={…}` and `-d{…}`. Only the argument decides this, so that no task can change
+/// how it is treated.
 struct JSONTemplate {
   /// What stands for a placeholder while the argument is examined, which is valid inside and outside a string.
   static let dummy: UInt8 = UInt8(ascii: "1")
