@@ -70,7 +70,11 @@ struct CommandAdvice {
 
   /// Why a worker in an interactive shell has stopped after a command had succeeded without reading its task.
   var reasonForStopAtUnreadTask: String {
-    var cure: String = "to pass it as an argument, use --argument"
+    // Behind a wrapper, `ignoredBatchReason` does not see a script that uses only its first argument.
+    var cure: String =
+      work.batchSize == nil
+      ? "to pass it as an argument, use --argument"
+      : "if the command handles all its arguments, and not only the first, use --argument"
     if let script, script.missingArgument != nil {
       cure = argumentAdvice(for: script)
     } else if let script, script.isInline, script.shellScript != nil {

@@ -189,6 +189,11 @@ import Testing
     #expect(reason.contains(#"use --argument -- sh -c '... "\#(arguments)"' sh;"#), "\(reason)")
   }
 
+  @Test func `the stop at an unread batch says that the command must handle all its arguments`() throws {
+    let reason = try advice(["--batch", "5"], ["flock", "lock", "./job"]).reasonForStopAtUnreadTask
+    #expect(reason.contains("handles all its arguments, and not only the first"), "\(reason)")
+  }
+
   @Test func `the advice for a batch on stdin does not lift the refusal of a batch in arguments`() throws {
     try expectReason(
       ["--batch", "5"], ["sh", "-c", #"gzip "$1""#],
